@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 
 use hyper::Method;
-use ottla_connect_api::{ConnectError, Result};
+use ottla_connect_api::{ConnectError, ErrorKind, Result};
 use ottla_connector_kit::client::{excerpt, is_transient};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, format_server_error, response_error};
 use crate::operation::{Action, Operation};
 
-const PATH: &str = "/_bulk?filter_path=items.*.status,items.*.error,items.*._index";
+const PATH: &str = "/_bulk?filter_path=items.*.status,items.*.error";
 
 /// Error types caused by a document. All others fail the task, so that a closed index or a full
 /// disk does not send every record to the dead letter queue.
@@ -28,20 +28,20 @@ const MALFORMED: [&str; 8] = [
 /// Fragments of `illegal_argument_exception` reasons that affect a whole index.
 const INDEX_ERRORS: [&str; 4] = ["no write index", "op_type", "pipeline with id", "shards open"];
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
+    /// The operation was not sent, or its result is unknown.
+    Pending,
     Written,
     Malformed(String),
     /// The document exists, or has a higher version.
     Conflict {
-        /// The concrete index, even if the operation targeted an alias or a data stream.
-        index: String,
         version: Option<i64>,
     },
 }
 
-pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Result<Vec<Outcome>> {
-    let mut outcomes: Vec<Outcome> = operations.iter().map(|_| Outcome::Written).collect();
+/// Fills in each operation's outcome. Those that are known remain valid after an error.
+pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation], outcomes: &mut [Outcome]) -> Result<()> {
     // The indexes of the pending operations, and the maximum number per request.
     let (mut open, mut limit): (Vec<usize>, _) = ((0..operations.len()).collect(), operations.len());
     let mut retries = cluster.retries;
@@ -64,12 +64,13 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Re
         let Some(items) = json["items"].as_array().filter(|items| items.len() == sent.len()) else {
             return Err(ConnectError::failed(reply.describe("the body does not have a result for each document; check connection.url")));
         };
-        let (mut again, mut delayed, mut busy) = (Vec::new(), HashSet::new(), None);
+        let (mut again, mut delayed, mut failure) = (Vec::new(), HashSet::new(), None);
         for (&place, item) in sent.iter().zip(items) {
             let operation = &operations[place];
-            match outcome(operation, item)? {
+            match outcome(operation, item) {
                 Err(error) => {
-                    busy = Some(error);
+                    // A fatal error takes precedence.
+                    failure = failure.filter(|earlier: &ConnectError| earlier.kind() != ErrorKind::Retriable).or(Some(error));
                     delayed.insert(&operation.address);
                     again.push(place);
                 }
@@ -78,7 +79,7 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Re
                 Ok(outcome) => outcomes[place] = outcome,
             }
         }
-        if let Some(error) = busy {
+        if let Some(error) = failure {
             // Partial progress means that the cluster is only slow, not failing.
             if again.len() < sent.len() {
                 retries = cluster.retries;
@@ -88,30 +89,29 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Re
         again.extend_from_slice(&open[sent.len()..]);
         open = again;
     }
-    Ok(outcomes)
+    Ok(())
 }
 
-/// The outer error is fatal. The inner error means that the operation should be retried.
-fn outcome(operation: &Operation, item: &Value) -> Result<Result<Outcome>> {
+fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
     let result = item.as_object().and_then(|item| item.values().next()).unwrap_or(&Value::Null);
     let (status, error) = (result["status"].as_u64().and_then(|status| u16::try_from(status).ok()).unwrap_or(0), &result["error"]);
     if error.is_null() && (matches!(status, 200 | 201) || (status == 404 && operation.action == Action::Delete)) {
-        return Ok(Ok(Outcome::Written));
+        return Ok(Outcome::Written);
     }
     let (kind, reason) = (error["type"].as_str().unwrap_or_default(), error["reason"].as_str().unwrap_or_default());
     let message = format!("the index {} refused a document with {status}: {}", operation.address.0, excerpt(&format_server_error(error)));
     match status {
-        409 if operation.action == Action::Update => Ok(Err(ConnectError::retriable(message))),
+        409 if operation.action == Action::Update => Err(ConnectError::retriable(message)),
         409 if kind == "version_conflict_engine_exception" => {
             // Search from the end, because the reason starts with the arbitrary document id.
             let version = reason.rsplit_once("current version [").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok());
-            Ok(Ok(Outcome::Conflict { index: result["_index"].as_str().unwrap_or_default().to_owned(), version }))
+            Ok(Outcome::Conflict { version })
         }
         400 if kind == "illegal_argument_exception" && INDEX_ERRORS.iter().any(|part| reason.contains(part)) => {
             Err(ConnectError::failed(message))
         }
-        400 if MALFORMED.contains(&kind) => Ok(Ok(Outcome::Malformed(message))),
-        _ if is_transient(status) => Ok(Err(ConnectError::retriable(message))),
+        400 if MALFORMED.contains(&kind) => Ok(Outcome::Malformed(message)),
+        _ if is_transient(status) => Err(ConnectError::retriable(message)),
         _ => Err(ConnectError::failed(message)),
     }
 }

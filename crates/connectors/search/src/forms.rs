@@ -76,6 +76,16 @@ pub(crate) enum Encoding {
 }
 
 impl Encoding {
+    /// Returns the JSON pointers of the fields that are written as JSON.
+    pub(crate) fn json_pointers(&self, schema: &Schema) -> Vec<String> {
+        let mut pointers = Vec::from_iter((*self == Encoding::Decoded(LogicalType::Json)).then(String::new));
+        for (at, field) in schema.fields().iter().enumerate() {
+            let prefixed = |rest| format!("/{}{rest}", field.name.replace('~', "~0").replace('/', "~1"));
+            pointers.extend(self.field(at).json_pointers(&field.schema).into_iter().map(prefixed));
+        }
+        pointers
+    }
+
     pub(crate) fn field(&self, at: usize) -> &Encoding {
         match self {
             Encoding::Fields(forms) => forms.get(at).unwrap_or(&Encoding::Plain),

@@ -17,6 +17,7 @@ mod mapping;
 mod operation;
 mod settings;
 mod task;
+mod upserts;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigProblem, Connector, Context, Plugin, Properties, Result, SinkConnector, SinkTask};

@@ -39,6 +39,8 @@ pub(crate) struct Operation {
     pub(crate) address: DocumentKey,
     pub(crate) version: Version,
     pub(crate) document: Vec<u8>,
+    /// In an upsert, the JSON pointers of the columns whose type is JSON.
+    pub(crate) json_columns: Vec<String>,
     pub(crate) origin: Origin,
     /// The record's index in its `put`.
     pub(crate) place: usize,
@@ -71,7 +73,15 @@ impl Operation {
         if action != Action::Delete {
             check_shape(settings, record)?;
         }
-        Ok(Some(Operation { action, address: (index, id), version, document: Vec::new(), origin: origin.clone(), place }))
+        Ok(Some(Operation {
+            action,
+            address: (index, id),
+            version,
+            document: Vec::new(),
+            json_columns: Vec::new(),
+            origin: origin.clone(),
+            place,
+        }))
     }
 
     pub(crate) fn write(&self, out: &mut Vec<u8>) {

@@ -15,22 +15,23 @@ use std::time::Duration;
 use async_trait::async_trait;
 use hyper::Method;
 use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_connect_api::{
+    ConnectError, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
+};
 use ottla_connector_kit::bad_records::record_skipped_tombstone;
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
-use ottla_wire::internal::SharedSort;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use crate::bulk::{self, Outcome};
-use crate::cluster::{Cluster, format_server_error, response_error};
+use crate::cluster::{Cluster, response_error};
 use crate::document::{Writer, has_placeholder};
 use crate::forms::Encoding;
 use crate::index;
 use crate::operation::{Action, DocumentKey, Operation, Version};
 use crate::settings::{IdStrategy, Settings};
+use crate::upserts::clear_removed_members;
 
 /// The maximum time that writes stay deferred while records keep arriving.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -90,11 +91,12 @@ pub(crate) struct SearchTask {
     waiting: HashMap<DocumentKey, DeferredWrite>,
     /// When the first write was deferred, and the bytes deferred since.
     wait: Option<(Instant, usize)>,
+    progress: PutProgress,
 }
 
 impl SearchTask {
     pub(crate) fn new(settings: Settings, cluster: Cluster) -> SearchTask {
-        SearchTask { settings, cluster, indexes: HashMap::new(), waiting: HashMap::new(), wait: None }
+        SearchTask { settings, cluster, indexes: HashMap::new(), waiting: HashMap::new(), wait: None, progress: PutProgress::default() }
     }
 
     /// Ensures that the index exists, then adds the record's operation.
@@ -134,6 +136,9 @@ impl SearchTask {
             let (document, losses) = Writer::new(settings, record, &index).document(form, earlier.as_deref())?;
             losses.iter().for_each(|loss| cluster.context.record(loss, &given.origin));
             operation.document = document;
+            if let Some(schema) = record.value.schema.as_ref().filter(|_| replaces && operation.action == Action::Update) {
+                operation.json_columns = form.json_pointers(schema);
+            }
         }
         pending.operations.push(operation);
         Ok(())
@@ -149,15 +154,19 @@ impl SearchTask {
         operations.iter().take(self.settings.batch_records).take_while(fits).count().max(1)
     }
 
-    async fn write(&mut self, mut operations: &[Operation]) -> Result<Vec<Outcome>> {
-        let (mut outcomes, limit) = (Vec::new(), self.settings.batch_timeout);
-        let late = |_| ConnectError::failed(format!("a batch was not written within flush.timeout.ms, {} ms", limit.as_millis()));
-        while !operations.is_empty() {
-            let batch;
-            (batch, operations) = operations.split_at(self.batch_length(operations));
-            outcomes.extend(timeout(limit, bulk::write(&mut self.cluster, batch)).await.map_err(late)??);
+    /// Returns each operation's outcome, and the error that has left some of them pending.
+    async fn write(&mut self, operations: &[Operation]) -> (Vec<Outcome>, Result<()>) {
+        let (mut outcomes, limit) = (vec![Outcome::Pending; operations.len()], self.settings.batch_timeout);
+        let late = |_| Err(ConnectError::failed(format!("a batch was not written within flush.timeout.ms, {} ms", limit.as_millis())));
+        let (mut start, mut result) = (0, Ok(()));
+        while start < operations.len() && result.is_ok() {
+            let end = start + self.batch_length(&operations[start..]);
+            result = timeout(limit, bulk::write(&mut self.cluster, &operations[start..end], &mut outcomes[start..end]))
+                .await
+                .unwrap_or_else(late);
+            start = end;
         }
-        Ok(outcomes)
+        (outcomes, result)
     }
 
     fn defer_write(&mut self, mut operation: Operation, version: Option<i64>) -> Result<()> {
@@ -177,14 +186,16 @@ impl SearchTask {
         if operations.is_empty() {
             return Ok(());
         }
-        let outcomes = self.write(&operations).await?;
+        let (outcomes, result) = self.write(&operations).await;
+        result?;
         let (index, count) = (operations[0].address.0.clone(), operations.len());
         let other_bytes: usize = self.waiting.values().filter(|it| !it.is_cleared).map(|it| it.operation.document.len()).sum();
         self.wait = (count < self.waiting.len()).then(|| (Instant::now(), other_bytes));
         for (operation, outcome) in operations.into_iter().zip(outcomes) {
             match outcome {
+                Outcome::Pending => {}
                 Outcome::Written => _ = self.waiting.remove(&operation.address),
-                Outcome::Conflict { version, .. } => self.defer_write(operation, version)?,
+                Outcome::Conflict { version } => self.defer_write(operation, version)?,
                 // The mapping has changed meanwhile. The next task rejects the record.
                 Outcome::Malformed(message) => return Err(ConnectError::failed(message)),
             }
@@ -194,36 +205,6 @@ impl SearchTask {
              keys have moved between partitions, a topic was made again, or a replay is long"
         ));
         Ok(())
-    }
-
-    /// Returns the operations that differ from the data stream's stored documents, i.e.
-    /// non-replays.
-    async fn find_differing_documents(&mut self, mut existing: Vec<(Operation, String)>) -> Result<Vec<Operation>> {
-        let mut find_differing_documents = Vec::new();
-        while !existing.is_empty() {
-            // Fetch 100 documents at a time, to bound the response size.
-            let some: Vec<_> = existing.drain(..existing.len().min(100)).collect();
-            let wanted: Vec<Value> = some.iter().map(|(operation, index)| json!({"_index": index, "_id": operation.address.1})).collect();
-            let reply = self.cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?;
-            if !reply.status.is_success() && reply.status != 403 {
-                return Err(response_error(&reply));
-            }
-            let found = reply.json();
-            for (place, (operation, _)) in some.into_iter().enumerate() {
-                let (stored, error) = (&found["docs"][place]["_source"], &found["docs"][place]["error"]);
-                if !error.is_null() && error["type"] != "security_exception" {
-                    let (stream, cause) = (operation.address.0, excerpt(&format_server_error(error)));
-                    return Err(ConnectError::failed(format!("Cannot compare a record with its document in {stream}: {cause}")));
-                } else if stored.is_null() {
-                    let problem = "a record was taken for a replay, because the data stream has its id and does not show that document";
-                    let unread = Discrepancy::new("assumed-replay", &operation.address.0, problem, "let the user read the data stream");
-                    self.cluster.context.record(&unread, &operation.origin);
-                } else if !serde_json::from_slice(&operation.document).is_ok_and(|own| contains_all_fields(stored, &own)) {
-                    find_differing_documents.push(operation);
-                }
-            }
-        }
-        Ok(find_differing_documents)
     }
 }
 
@@ -239,21 +220,12 @@ async fn fetch_document(cluster: &mut Cluster, (index, id): &DocumentKey) -> Res
     }
 }
 
-/// Returns whether `stored` contains all fields of `own`. An ingest pipeline may add more.
-fn contains_all_fields(stored: &Value, own: &Value) -> bool {
-    match (stored, own) {
-        (Value::Object(stored), Value::Object(own)) => {
-            own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| contains_all_fields(it, own)))
-        }
-        _ => stored == own,
-    }
-}
-
 #[async_trait]
 impl SinkTask for SearchTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let (context, on_malformed) = (self.cluster.context.clone(), self.settings.on_malformed);
-        let (mut pending, mut rejections, mut existing) = (PendingOperations::default(), Vec::new(), Vec::new());
+        let (mut pending, mut rejections, mut done) = (PendingOperations::default(), Vec::new(), vec![true; records.len()]);
+        self.progress = PutProgress::default();
         for (place, record) in records.iter().enumerate() {
             match self.add(record, place, &mut pending).await {
                 Ok(()) => {}
@@ -263,7 +235,8 @@ impl SinkTask for SearchTask {
                 Err(error) => return Err(error),
             }
         }
-        let outcomes = self.write(&pending.operations).await?;
+        clear_removed_members(&mut self.cluster, &mut pending.operations).await?;
+        let (outcomes, mut result) = self.write(&pending.operations).await;
         for (operation, outcome) in pending.operations.into_iter().zip(outcomes) {
             let (index, id) = &operation.address;
             let conflict = || ConnectError::data(format!("the document {} of {index} exists, or has a higher version", excerpt(id)));
@@ -272,16 +245,25 @@ impl SinkTask for SearchTask {
                 context.record(&Discrepancy::new("version-conflict", index, problem, suggested_fix), &operation.origin);
             };
             match (outcome, self.settings.on_conflict.as_deref()) {
+                (Outcome::Pending, _) => done[operation.place] = false,
                 (Outcome::Written, _) if self.waiting.is_empty() => {}
                 (Outcome::Written, _) => _ = self.waiting.remove(&operation.address),
                 (Outcome::Malformed(message), _) => {
                     rejections.extend(on_malformed.apply(records, operation.place, ConnectError::data(message), &context));
                 }
-                (Outcome::Conflict { .. }, Some("fail")) => return Err(ConnectError::failed(conflict())),
+                (Outcome::Conflict { .. }, Some("fail")) => {
+                    (done[operation.place], result) = (false, result.and(Err(ConnectError::failed(conflict()))))
+                }
                 (Outcome::Conflict { .. }, Some("report")) => rejections.push(Rejection { index: operation.place, error: conflict() }),
-                (Outcome::Conflict { index, version }, None) => match operation.version {
+                (Outcome::Conflict { version }, None) => match operation.version {
                     Version::Offset(_) => self.defer_write(operation, version)?,
-                    Version::None => existing.push((operation, index)),
+                    // Documents cannot be compared, because an ingest pipeline may change them.
+                    Version::None => {
+                        let problem = "a record was skipped as a replay, because the data stream has a document with its id";
+                        let suggested_fix = "after a crash, clear this entry; if keys repeat, set key.ignore=true; \
+                                             if the topic was recreated, use another data stream";
+                        context.record(&Discrepancy::new("assumed-replay", index, problem, suggested_fix), &operation.origin);
+                    }
                     // According to the user-supplied version, the record is outdated.
                     Version::Header(_) => skip("raise the version in external.version.header with each change"),
                 },
@@ -293,23 +275,19 @@ impl SinkTask for SearchTask {
                 }
             }
         }
-        for Operation { address: (stream, id), place, .. } in self.find_differing_documents(existing).await? {
-            const CAUSES: &str = "a key occurs twice, the topic was made again, or an ingest pipeline changes fields";
-            let error = ConnectError::data(format!("the data stream {stream} has another document with the id {}: {CAUSES}", excerpt(&id)));
-            rejections.push(Rejection { index: place, error });
-        }
+        self.progress = PutProgress::new(done, rejections);
+        result?;
         let is_full = |bytes| bytes > MAX_WAITING_BYTES || self.waiting.len() >= self.settings.max_waiting;
         if self.waiting.is_empty() {
             self.wait = None;
         } else if records.is_empty() || self.wait.is_none_or(|(since, bytes)| since.elapsed() > MAX_WAIT || is_full(bytes)) {
             self.flush_deferred().await?;
         }
-        rejections.shared_sort_by_key(|rejection| rejection.index);
-        Ok(rejections)
+        Ok(std::mem::take(&mut self.progress.rejections))
     }
 
-    fn keeps_earlier_puts(&self) -> bool {
-        true
+    fn take_progress(&mut self) -> Option<PutProgress> {
+        Some(std::mem::take(&mut self.progress))
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
