@@ -3,6 +3,7 @@
 mod avro;
 mod format;
 mod layout;
+mod projection;
 mod spool;
 mod store;
 mod task;
@@ -49,7 +50,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     choice("behavior.on.null.values", &["fail", "ignore"], "What a record without a value does."),
     flag("enable.conditional.writes", "true", "Whether the task fails before it replaces an object that holds other records."),
     default_only("directory.delim", "/", "folders are separated by slashes"),
-    default_only("schema.compatibility", "NONE", "records are not projected to another schema; a new schema begins new objects"),
+    choice("schema.compatibility", &["NONE", "BACKWARD", "FULL"], "Whether a record of an older schema is converted to the open object's."),
     default_only("schema.generator.class", GENERATOR, "there is no Hive integration: remove the key"),
     default_only("store.kafka.keys", "false", "only values are stored"),
     default_only("store.kafka.headers", "false", "only values are stored"),

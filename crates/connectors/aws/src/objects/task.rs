@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use jiff::Timestamp;
 use ottla_connect_api::{
-    Config, ConnectError, Context, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
+    Config, ConnectError, Context, Data, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask,
+    TopicPartition,
 };
 use ottla_connector_kit::bad_records::{OnBadRecord, null_value_error, record_skipped_tombstone};
 use ottla_connector_kit::time_slice;
@@ -18,6 +19,7 @@ use ottla_wire::internal::SharedSort;
 
 use super::format::{Format, is_same_schema};
 use super::layout::Layout;
+use super::projection::project;
 use super::spool::Spool;
 use super::store::{Content, Store, run_blocking};
 
@@ -51,6 +53,7 @@ pub(super) struct ObjectTask {
     schedule_ms: Option<i64>,
     rotates_per_period: bool,
     max_objects: usize,
+    projects: bool,
     skips_nulls: bool,
     checks_existing: bool,
     time_slice: Duration,
@@ -73,6 +76,7 @@ impl ObjectTask {
             schedule_ms: positive("rotate.schedule.interval.ms"),
             rotates_per_period: interval_ms.is_some() && layout.is_time_based() && config.boolean("rotate.file.on.partition.change"),
             max_objects: positive("partitioner.max.open.files").map_or(MAX_OPEN_OBJECTS, |number| number as usize),
+            projects: config.string("schema.compatibility") != "NONE",
             skips_nulls: config.string("behavior.on.null.values") == "ignore",
             checks_existing: config.boolean("enable.conditional.writes"),
             time_slice: time_slice::max_put_duration(config),
@@ -100,16 +104,21 @@ impl ObjectTask {
         }
         let time_ms = if self.layout.is_time_based() || self.interval_ms.is_some() { self.layout.time_of(given, now_ms)? } else { now_ms };
         let folder = self.layout.folder(given, time_ms)?;
-        bytes.clear();
-        self.format.write(data, bytes)?;
         let ends_before = |open: &OpenPartition| {
             let is_new_object = !open.spool.has(&folder);
             offset <= open.last_offset
-                || !is_same_schema(&open.schema, &data.schema)
                 || self.interval_ms.is_some_and(|interval_ms| time_ms.saturating_sub(open.first_time_ms) >= interval_ms)
                 || (is_new_object && (self.rotates_per_period || open.spool.object_count() >= self.max_objects))
         };
-        if self.open.get(partition).is_some_and(ends_before) {
+        let continued = self.open.get(partition).filter(|open| !ends_before(open));
+        let projected = continued.filter(|open| self.projects && !is_same_schema(&open.schema, &data.schema)).and_then(|open| {
+            let schema = open.schema.as_ref()?;
+            Some(Data::new(schema.clone(), project(&data.value, data.schema.as_ref()?, schema)?))
+        });
+        let data = projected.as_ref().unwrap_or(data);
+        bytes.clear();
+        self.format.write(data, bytes)?;
+        if !continued.is_some_and(|open| is_same_schema(&open.schema, &data.schema)) {
             self.rotate(partition).await?;
         }
         if !self.open.contains_key(partition) {

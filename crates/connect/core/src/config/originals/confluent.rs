@@ -60,7 +60,7 @@ const S3: &[Rule] = &[
         JAVA_TUNING,
     ),
     ("schema.generator.class hive.*", NoEffect("only the connector for HDFS writes to Hive")),
-    ("schema.compatibility", Ignored("records are not projected to another schema, so a new schema begins new objects")),
+    ("schema.compatibility", Ignored("only BACKWARD and FULL project records, so a new schema begins new objects")),
     ("s3.object.tagging", Ignored("objects get no tags")),
     ("report.null.values.to.dlq=false", Ignored("a record without a value that is ignored gets no dead letter")),
     ("s3.sse.customer.key", Unsupported("objects would not be encrypted with it. Use s3.ssea.name=aws:kms and s3.sse.kms.key.id instead")),
