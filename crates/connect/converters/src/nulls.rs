@@ -16,7 +16,7 @@ pub(crate) struct ReplacedNulls {
     stage: &'static str,
     /// The setting that preserves nulls, or `None` if it is already set.
     setting: Option<String>,
-    found: Vec<Discrepancy>,
+    pub(crate) found: Vec<Discrepancy>,
 }
 
 impl ReplacedNulls {

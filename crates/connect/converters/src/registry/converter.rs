@@ -19,6 +19,7 @@ use ottla_serdes::internal::{
 use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
 
 use super::options;
+use super::protobuf_losses::find_losses;
 use crate::nulls::ReplacedNulls;
 
 const LATEST_SCHEMA_TTL: Duration = Duration::from_secs(60);
@@ -225,6 +226,9 @@ impl Converter for RegistryConverter {
         bytes.extend_from_slice(&target.frame.prefix);
         target.plan.write(&data.value, &mut bytes, &|text| self.warn(topic, text))?;
         self.nulls.written(topic, &data.value);
+        if self.schema_type == SchemaType::Protobuf {
+            find_losses(topic, self.part.name(), &data.value, &*target.plan, self.options, &mut self.nulls.found);
+        }
         headers.extend(target.frame.header.clone());
         Ok(Some(bytes.into()))
     }

@@ -2,6 +2,7 @@
 
 mod converter;
 mod options;
+mod protobuf_losses;
 #[cfg(test)]
 mod tests;
 

@@ -29,6 +29,11 @@ pub trait ValueCodec: Send + Sync {
 
     /// Writes a record and warns about values that readers may decode differently.
     fn write(&self, value: &Value, out: &mut Vec<u8>, tell: WarnFn<'_>) -> Result<()>;
+
+    /// Returns whether a null in the field at `path` is read back as zero or empty.
+    fn loses_null(&self, _path: &[&str]) -> bool {
+        false
+    }
 }
 
 /// Limits the types or values created from an input, because a few bytes can expand to many.
@@ -190,7 +195,7 @@ pub(super) fn align_fields<'a, T>(
 }
 
 /// Finds a field by its scrubbed name. Only Protobuf puts a letter before a leading underscore.
-fn find_scrubbed<T>(fields: &IndexMap<String, T>, name: &str) -> Option<usize> {
+pub(super) fn find_scrubbed<T>(fields: &IndexMap<String, T>, name: &str) -> Option<usize> {
     let scrubbed = scrub_name(name);
     fields.get_index_of(&scrubbed).or_else(|| fields.get_index_of(&format!("x{scrubbed}")))
 }

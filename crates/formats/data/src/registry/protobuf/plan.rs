@@ -6,9 +6,9 @@ use ottla_schema::protobuf::codec::{Kind, Types};
 use ottla_schema::protobuf::outline::resolve_message_types;
 
 use super::reading;
-use super::types::{self, Node};
+use super::types::{self, Node, NodeKind, StructSlot};
 use super::writing::Writer;
-use crate::registry::model::{ValueCodec, WarnFn};
+use crate::registry::model::{ValueCodec, WarnFn, find_scrubbed};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
@@ -42,5 +42,15 @@ impl ValueCodec for ProtobufValueCodec {
     fn write(&self, value: &Value, out: &mut Vec<u8>, tell: WarnFn<'_>) -> Result<()> {
         let (writer, start) = (Writer { types: &self.types, options: self.options, tell }, out.len());
         writer.content(&self.root, Kind::Message(0), value, out).inspect_err(|_| out.truncate(start))
+    }
+
+    fn loses_null(&self, path: &[&str]) -> bool {
+        let field = path.iter().try_fold((&self.root, true), |(node, _), name| {
+            let NodeKind::Message(message) = &node.shape else { return None };
+            let slot = message.slots.get_index_of(*name).or_else(|| find_scrubbed(&message.slots, name))?;
+            let StructSlot::Member(index) = message.slots[slot] else { return None };
+            Some((&message.mappings[index].node, message.mappings[index].is_nullable))
+        });
+        field.is_some_and(|(_, is_nullable)| !is_nullable)
     }
 }
