@@ -2,7 +2,7 @@
 
 use jiff::civil::Date;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
-use ottla_connector_kit::keys::{ConfigResult, choice, default_only, flag, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, default_only, flag, list, number, problem, secret, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 use ottla_wire::common::topic_name;
@@ -39,6 +39,7 @@ const KEYS: &[ConfigKey] = &[
         .between(1, 100),
     number("salesforce.api.limit.backoff.ms", "600000", 1, "The pause at that share, and at the org's limit."),
     number("batch.max.rows", "2000", 1, "The most rows in a query. Salesforce returns at most 2,000."),
+    list("salesforce.string.fields", "The fields to read as strings, because their values do not fit their declared types."),
     flag("tombstones.on.delete", "false", "Whether a record without a value follows that of a deleted row."),
     number("connection.timeout", "150000", 1, "The time limit of a request, in milliseconds."),
     number("request.max.retries.time.ms", "900000", 0, "How long a request is repeated while Salesforce is away."),

@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
-use ottla_connect_api::{ConnectError, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::internal::Discrepancy;
+use ottla_connect_api::{ConnectError, Context, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
 use serde_json::Value as Json;
@@ -17,6 +18,7 @@ const TIME_FIELDS: [&str; 3] = ["SystemModstamp", "LastModifiedDate", "CreatedDa
 const MAX_FIELDS_BYTES: usize = 12_000;
 /// The highest `LIMIT` that Salesforce allows with `FIELDS(ALL)`.
 const MAX_ROWS_OF_ALL_FIELDS: usize = 200;
+const UNFIT_HINT: &str = "add the field to salesforce.string.fields";
 
 #[derive(PartialEq)]
 pub(crate) struct Object {
@@ -27,13 +29,14 @@ pub(crate) struct Object {
 
 impl Object {
     /// `name` must already be validated for use in a query.
-    pub(crate) fn new(name: &str, description: &Json) -> Result<Object> {
+    pub(crate) fn new(name: &str, description: &Json, string_fields: &[String]) -> Result<Object> {
         let mut fields = Vec::new();
         for field in description["fields"].as_array().into_iter().flatten() {
             let schema = match field["type"].as_str().unwrap_or_default() {
                 // Skip compound fields, whose parts exist separately, and files, which return only
                 // a URL.
                 "address" | "location" | "base64" => continue,
+                _ if string_fields.iter().any(|name| field["name"] == *name) => Schema::new(Type::String),
                 "boolean" => Schema::new(Type::Boolean),
                 "int" => Schema::new(Type::Int32),
                 "long" => Schema::new(Type::Int64),
@@ -69,21 +72,23 @@ impl Object {
         (format!("SELECT {fields} FROM {name} WHERE {after}{time_field} < {before:.3} ORDER BY {time_field},Id LIMIT {limit}"), limit)
     }
 
-    pub(crate) fn row(&self, row: &Json) -> Result<(Position, Struct)> {
+    /// Converts a row. A value that does not fit its type is an error, unless `ledger` counts it.
+    pub(crate) fn row(&self, row: &Json, ledger: Option<&Context>) -> Result<(Position, Struct)> {
         let id = row["Id"].as_str().filter(|id| is_soql_identifier(id));
         let Some((id, time)) = id.zip(row[self.time_field].as_str().and_then(|time| time.parse().ok())) else {
             return Err(ConnectError::failed(format!("A row of {} has no Id or no {}", self.name, self.time_field)));
         };
-        let convert = |field: &Field| {
-            let unfit = || {
-                format!(
-                    "The field {} of the {} {id} does not fit its type: {}",
-                    field.name,
-                    self.name,
-                    excerpt(&row[&field.name].to_string())
-                )
-            };
-            value(&row[&field.name], &field.schema).ok_or_else(|| ConnectError::failed(unfit()))
+        let convert = |Field { name, schema, .. }: &Field| match (value(&row[name], schema), ledger) {
+            (Some(value), _) => Ok(value),
+            (None, Some(context)) => {
+                let (problem, fix) = ("a value does not fit its type, so it is null", format!("{UNFIT_HINT}, and reset the offsets"));
+                context.record(&Discrepancy::new("unconvertible-value", &self.name, problem, fix).in_column(name), &id);
+                Ok(Value::Null)
+            }
+            (None, None) => {
+                let (object, found) = (&self.name, excerpt(&row[name].to_string()));
+                Err(ConnectError::failed(format!("The field {name} of the {object} {id} does not fit its type: {found}; {UNFIT_HINT}")))
+            }
         };
         let values = self.schema.fields().iter().map(convert).collect::<Result<_>>()?;
         Ok((Position { time, id: Some(id.to_owned()) }, Struct::new(self.schema.clone(), values)))
@@ -121,7 +126,7 @@ mod tests {
 
     fn object(more: &[(&str, &str)]) -> Result<Object> {
         let fields = [("Id", "id"), ("SystemModstamp", "datetime")].iter().chain(more);
-        Object::new("Lead", &json!({"fields": fields.map(|(name, ty)| json!({"name": name, "type": ty})).collect::<Vec<_>>()}))
+        Object::new("Lead", &json!({"fields": fields.map(|(name, ty)| json!({"name": name, "type": ty})).collect::<Vec<_>>()}), &[])
     }
 
     #[test]
@@ -130,9 +135,12 @@ mod tests {
         let mut row =
             json!({"Id": "a", "SystemModstamp": "1970-01-01T00:00:01.000+0000", "D": "1969-12-31", "T": "00:01:00.500Z", "N": 5.0, "X": 1});
         let expected = ["a".into(), Value::Timestamp(1000), Value::Date(-1), Value::Time(60_500), Value::Int32(5), "1".into()];
-        assert_eq!(lead.row(&row).unwrap().1.values(), expected);
+        assert_eq!(lead.row(&row, None).unwrap().1.values(), expected);
         row["N"] = json!(5.5);
-        assert_eq!(lead.row(&row).unwrap_err().to_string(), "The field N of the Lead a does not fit its type: 5.5");
+        assert_eq!(
+            lead.row(&row, None).unwrap_err().to_string(),
+            format!("The field N of the Lead a does not fit its type: 5.5; {UNFIT_HINT}")
+        );
     }
 
     #[test]

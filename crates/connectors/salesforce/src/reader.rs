@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{Config, ConnectError, Context, Data, ErrorKind, Offsets, Record, Result, Schema, SourceBatch, Type, Value};
+use ottla_connector_kit::bad_records::OnBadRecord;
 use ottla_connector_kit::client::Reply;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
@@ -35,6 +36,8 @@ pub(crate) struct Reader {
     /// The object's metadata, and the server time at which it was requested.
     object: Option<(Object, Timestamp)>,
     position: Option<Position>,
+    /// The seconds of changes that a query may cover. It is limited after a `QUERY_TIMEOUT`.
+    max_span: i64,
 }
 
 impl Reader {
@@ -44,7 +47,7 @@ impl Reader {
         let stored = offsets.get(&position::partition(config.string("salesforce.object"))).map(Position::from_offset).transpose()?;
         let position = stored.or(since.map(|day| Position { time: day.timestamp(), id: None }));
         let topic = keys::topic(config).map_err(ottla_connector_kit::keys::config_error)?.into();
-        let mut reader = Reader { session, config: config.clone(), context, topic, object: None, position };
+        let mut reader = Reader { session, config: config.clone(), context, topic, object: None, position, max_span: i64::MAX };
         let reply = reader.get_once(&reader.describe_path()).await?;
         if !is_api_limit_error(&reply) {
             reader.apply_describe_reply(&reply)?;
@@ -76,7 +79,7 @@ impl Reader {
         if !reply.status.is_success() {
             return Err(response_error(reply));
         }
-        let new = Object::new(self.config.string("salesforce.object"), &reply.json())?;
+        let new = Object::new(self.config.string("salesforce.object"), &reply.json(), self.config.list("salesforce.string.fields"))?;
         // Reuse the old schema, because converters cache by schema pointer.
         let unchanged = self.object.take().map(|(old, _)| old).filter(|old| *old == new);
         let has_changed = unchanged.is_none();
@@ -118,6 +121,7 @@ impl Reader {
                     sleep(backoff).await;
                     continue;
                 }
+                Ok(reply) if is_query_timeout(&reply) => return Ok(reply),
                 Ok(reply) if !reply.status.is_success() && response_error(&reply).kind() == ErrorKind::Retriable => response_error(&reply),
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
@@ -153,10 +157,21 @@ impl Reader {
                 self.describe().await?;
                 continue;
             };
-            let before = self.session.now().checked_sub(self.config.millis("salesforce.delay.ms")).unwrap_or(Timestamp::UNIX_EPOCH);
+            let latest = self.session.now().checked_sub(self.config.millis("salesforce.delay.ms")).unwrap_or(Timestamp::UNIX_EPOCH);
+            let start = self.position.as_ref().map_or(0, |position| position.time.as_second());
+            let before = Timestamp::from_second(start.saturating_add(self.max_span)).map_or(latest, |end| end.min(latest));
             let (query, limit) = object.query(self.position.as_ref(), before, self.config.count("batch.max.rows").min(MAX_ROWS));
             let described = *described;
             let (reply, json) = self.first_rows(&query).await?;
+            if is_query_timeout(&reply) {
+                let span = before.as_second() - start;
+                if span <= 1 {
+                    return Err(ConnectError::retriable(format!("{}; lower batch.max.rows", response_error(&reply))));
+                }
+                self.max_span = span / 2;
+                self.context.warn(&format!("{}; halving the query's time range", response_error(&reply)));
+                continue;
+            }
             if !reply.status.is_success() {
                 if error_code(&reply) == "INVALID_FIELD" && self.describe().await? {
                     continue;
@@ -164,26 +179,33 @@ impl Reader {
                 return Err(response_error(&reply));
             }
             let rows = json["records"].as_array().ok_or_else(|| ConnectError::failed(reply.describe("the response has no records")))?;
-            let page = self.batch(rows);
+            let page = self.batch(rows, None);
             // A row newer than the cached metadata may have a field that the query does not select.
             let may_be_stale =
                 |(_, last): &(_, Option<Position>)| last.as_ref().is_some_and(|last| described.as_second() - last.time.as_second() < 2);
             if page.as_ref().map_or(true, may_be_stale) && self.describe().await? {
                 continue;
             }
-            let (batch, last) = page?;
+            let tolerates = OnBadRecord::new(&self.config, "fail") == OnBadRecord::Report;
+            let (batch, last) = page.or_else(|_| self.batch(rows, tolerates.then_some(&self.context)))?;
             let has_more = last.is_some() && (rows.len() >= limit || json["done"] == false);
             self.position = last.or(self.position.take());
-            return Ok((batch, has_more));
+            if !has_more && before < latest {
+                self.position = Some(Position { time: before, id: None });
+            }
+            if !has_more && (rows.is_empty() || before == latest) {
+                self.max_span = self.max_span.saturating_mul(2);
+            }
+            return Ok((batch, has_more || before < latest));
         }
     }
 
     /// Converts rows to a batch, and returns the last row's position.
-    fn batch(&self, rows: &[serde_json::Value]) -> Result<(SourceBatch, Option<Position>)> {
+    fn batch(&self, rows: &[serde_json::Value], ledger: Option<&Context>) -> Result<(SourceBatch, Option<Position>)> {
         let (object, _) = self.object.as_ref().expect("rows come from the query of an object");
         let (mut batch, mut last) = (SourceBatch::default(), None);
         for row in rows {
-            let (position, fields) = object.row(row)?;
+            let (position, fields) = object.row(row, ledger)?;
             let key = Data::new(Schema::shared(Type::String, false), position.id.clone());
             let is_deleted = fields.get("IsDeleted") == Some(&Value::Boolean(true));
             batch.records.push(Record::new(self.topic.clone(), key.clone(), Data::new(object.schema.clone(), fields)));
@@ -201,4 +223,8 @@ impl Reader {
 
 fn is_api_limit_error(reply: &Reply) -> bool {
     reply.status == 403 && error_code(reply) == "REQUEST_LIMIT_EXCEEDED"
+}
+
+fn is_query_timeout(reply: &Reply) -> bool {
+    !reply.status.is_success() && error_code(reply) == "QUERY_TIMEOUT"
 }

@@ -161,7 +161,6 @@ pub(crate) fn response_error(reply: &Reply) -> ConnectError {
     // Keep only the last line, because the earlier lines echo the query.
     let detail = format!("{code} {}", json[0]["message"].as_str().unwrap_or_default().lines().last().unwrap_or_default());
     match code.as_str() {
-        "QUERY_TIMEOUT" => ConnectError::retriable(reply.describe(&detail)),
         "NOT_FOUND" => {
             ConnectError::failed(reply.describe(&detail) + "; check salesforce.object, salesforce.version and the user's rights")
         }
