@@ -286,6 +286,21 @@ fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
     assert_eq!(committed(b, "behind"), Some(20));
 }
 
+#[test]
+fn a_flow_that_began_at_the_end_misses_nothing_during_a_restart() {
+    let mirror = Mirror::new(&["A.consumer.auto.offset.reset=latest", "metrics.listener=127.0.0.1:0"]);
+    produce(&mirror.a, "quiet", 0..1);
+    mirror.a.tool(&["topics", "--create", "--topic", "empty"]);
+    let (mut process, topics) = (mirror.start(), ["quiet", "empty"]);
+    for topic in topics {
+        mirror.wait_for_metric("mirror_mirrorsourceconnector_last_commit_timestamp_seconds", topic, |_| true);
+    }
+    process.end(Signal::TERM);
+    topics.iter().for_each(|topic| produce(&mirror.a, topic, 1..2));
+    let _process = mirror.start();
+    assert_eq!(topics.map(|topic| mirror.copies(&format!("A.{topic}"), 1)), [["1"], ["1"]]);
+}
+
 /// The warnings about `a` give the consumer time to report that `t` has no position yet.
 #[test]
 fn a_recreated_topic_causes_no_duplicates_in_other_topics() {

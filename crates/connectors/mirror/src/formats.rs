@@ -156,6 +156,9 @@ fn record(topic: &str, key: Vec<u8>, value: Vec<u8>, timestamp: i64) -> Record {
     record
 }
 
+/// Marks the offset at which `auto.offset.reset=latest` began. It is -1 for an empty partition.
+pub(crate) const FROM_LATEST: &str = "from_latest";
+
 /// Builds a source partition or offset map, preserving key order.
 pub(crate) fn json_map(entries: &[(&str, serde_json::Value)]) -> JsonMap {
     entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
@@ -169,7 +172,8 @@ pub(crate) fn check_offsets(offsets: &[(JsonMap, Option<JsonMap>)], keys: &[&str
             let kind = if *key == "partition" { "a number that is not negative" } else { "a string" };
             return Err(ConnectError::config(format!("A source partition needs the key '{key}' with {kind}")));
         }
-        let (allowed, kind) = if is_position { (0..MAX_OFFSET, "that of the last record that was copied") } else { (0..1, "0") };
+        let lowest = -i64::from(offset.contains_key(FROM_LATEST));
+        let (allowed, kind) = if is_position { (lowest..MAX_OFFSET, "that of the last record that was copied") } else { (0..1, "0") };
         if !offset.get("offset").and_then(serde_json::Value::as_i64).is_some_and(|offset| allowed.contains(&offset)) {
             return Err(ConnectError::config(format!("A source offset needs the key 'offset' with a number, which is {kind}")));
         }

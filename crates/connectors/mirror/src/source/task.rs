@@ -20,13 +20,13 @@ use ottla_connect_api::{
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::Collect;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::progress::Progress;
 use super::syncs::OffsetSyncWriter;
 use crate::extents::fetch_offset_ranges;
 use crate::flow::{Flow, Side};
-use crate::formats::json_map;
+use crate::formats::{FROM_LATEST, json_map};
 use crate::runs::OffsetRun;
 use crate::window::Stats;
 
@@ -37,7 +37,7 @@ const MAX_POLL_WAIT: Duration = Duration::from_millis(500);
 const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the metrics are updated with the positions of idle partitions.
 const POSITIONS_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout for checking at startup whether the remote topics already have records.
+/// The timeout for looking up offsets at startup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Partition {
@@ -51,6 +51,8 @@ struct Partition {
     passed: i64,
     /// Whether reading started at the log end, and no record has been mirrored since.
     skips_old: bool,
+    /// Whether that log end is not stored yet, so that the next task would start at a later one.
+    needs_start_offset: bool,
 }
 
 /// A range of consecutive source records from one partition, not yet acknowledged by the target.
@@ -99,7 +101,15 @@ impl Task {
         let partition = |id: &TopicPartition| {
             let topic = topics.get(&id.topic).and_then(|topic| topic.as_ref().ok());
             let topic_id = topic.filter(|topic| !topic.id.is_zero()).map(|topic| topic.id.to_string());
-            Partition { id: id.clone(), remote_topic: flow.remote_topic(&id.topic).into(), topic_id, next: 0, passed: 0, skips_old: false }
+            Partition {
+                id: id.clone(),
+                remote_topic: flow.remote_topic(&id.topic).into(),
+                topic_id,
+                next: 0,
+                passed: 0,
+                skips_old: false,
+                needs_start_offset: false,
+            }
         };
         let (partitions, indexes) = (ids.iter().map(partition).collect(), ids.iter().cloned().zip(0..).collect());
         consumer.assign(ids);
@@ -132,14 +142,15 @@ impl Task {
         let mut new = Vec::new();
         for index in 0..self.partitions.len() {
             let stored = offsets.get(&self.source_partition(index));
-            let last = stored.and_then(|stored| stored.get("offset")?.as_i64()).filter(|last| *last >= 0);
+            let is_start = stored.is_some_and(|stored| stored.contains_key(FROM_LATEST));
+            let last = stored.and_then(|stored| stored.get("offset")?.as_i64()).filter(|last| *last >= -i64::from(is_start));
             let stored_id = stored.and_then(|stored| stored.get(TOPIC_ID)?.as_str());
             let partition = &mut self.partitions[index];
             match (last, stored_id.zip(partition.topic_id.as_deref())) {
                 (None, _) => new.push(partition.id.clone()),
                 (_, Some((stored, present))) if stored != present => self.restart_recreated_topic(index)?,
                 (Some(last), _) => {
-                    partition.next = last.saturating_add(1);
+                    (partition.next, partition.skips_old) = (last.saturating_add(1), is_start);
                     self.consumer.seek(&partition.id, partition.next)?;
                     partition.topic_id = partition.topic_id.take().or(stored_id.map(str::to_owned));
                 }
@@ -149,10 +160,15 @@ impl Task {
         match reset.as_deref().map(str::trim) {
             _ if new.is_empty() => Ok(new),
             Some("latest") => {
+                self.consumer.seek_to_end(&new)?;
+                let deadline = Instant::now() + LOOKUP_TIMEOUT;
                 for id in &new {
-                    self.partitions[self.indexes[id]].skips_old = true;
+                    let partition = &mut self.partitions[self.indexes[id]];
+                    (partition.skips_old, partition.needs_start_offset) = (true, true);
+                    // The first poll stores the positions that are known, and later polls the rest.
+                    let _ = timeout_at(deadline, self.consumer.position(id)).await;
                 }
-                self.consumer.seek_to_end(&new).map(|()| Vec::new())
+                Ok(Vec::new())
             }
             Some("none") => Err(ConsumerError::NoOffsetForPartition(new)),
             _ => self.consumer.seek_to_beginning(&new).map(|()| new),
@@ -262,7 +278,7 @@ impl Task {
                     spans.push(InFlightRange { index, from, upstream: record.offset, count: 1, value_bytes, timestamps });
                 }
             }
-            partition.next = record.offset + 1;
+            (partition.next, partition.needs_start_offset) = (record.offset + 1, false);
             let mut copy = Record::new(partition.remote_topic.clone(), data(record.key), data(record.value));
             (copy.partition, copy.timestamp) = (Some(record.partition), Some(record.timestamp).filter(|timestamp| *timestamp >= 0));
             for header in record.headers {
@@ -304,6 +320,15 @@ impl Task {
         self.positions_due = Instant::now() + POSITIONS_INTERVAL;
         let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect_set();
         for index in 0..self.partitions.len() {
+            let partition = &mut self.partitions[index];
+            if partition.needs_start_offset
+                && let Ok(Ok(start)) = timeout(Duration::ZERO, self.consumer.position(&partition.id)).await
+            {
+                (partition.next, partition.needs_start_offset) = (start, false);
+                let mut offset = self.source_offset(index, start);
+                offset.insert(FROM_LATEST.to_owned(), true.into());
+                offsets.insert(self.source_partition(index), offset);
+            }
             let id = &self.partitions[index].id;
             // A partition with a known lag also has a known position, so this does not block.
             if !busy.contains(&index)
@@ -377,8 +402,8 @@ impl SourceTask for Task {
                     continue;
                 };
                 // An earlier flow may have copied the skipped records, which groups still need.
-                if std::mem::take(&mut self.partitions[index].skips_old) && written.offset > 0 {
-                    from = upstream;
+                if std::mem::take(&mut self.partitions[index].skips_old) {
+                    from = if written.offset > 0 { upstream } else { 0 };
                 }
                 if syncs.note(index, OffsetRun { from, upstream, downstream: written.offset, count: 1 }) {
                     syncs.send(index).await;
