@@ -217,6 +217,8 @@ def child(suite, name):
     assert "Neither" in second.refusal("nowhere", {"connector.class": "no.such.Thing"})
     assert "connect move" in second.refusal("from-lines", {**pipe.source, **SAME})
     assert "transactional ids" in second.refusal("java-numbers", pipe.source)
+    avro = {"value.converter": "io.confluent.connect.avro.AvroConverter"}
+    assert "AvroConverter of value.converter" in second.refusal("avro", {**NUMBERS, **avro})
     assert "cannot address" in second.refusal("a/b", NUMBERS)
     assert "keeps no ledger" in command(suite, second, "ledger", "numbers").stderr
     assert "stays where it is" in command(suite, second, "move", "numbers").stderr

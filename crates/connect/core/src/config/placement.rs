@@ -37,13 +37,18 @@ pub fn missing_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, S
     all.map(|(prefix, class)| (prefix, class.trim().to_owned())).filter(|(_, class)| !class.is_empty() && !class.contains("${")).collect()
 }
 
+/// Returns the keys whose values are the classes of converters, transforms and predicates.
+pub fn plugin_class_keys(plugins: &Plugins, config: &Properties) -> Vec<String> {
+    sub_plugins(plugins, config).into_iter().map(|part| part.class_key).collect()
+}
+
 /// Returns whether the config uses an unsupported non-plugin class, such as a partitioner.
 pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> bool {
     let is_class = |text: &str| {
         let is_name = text.contains(char::is_uppercase) && text.chars().all(|it| it.is_alphanumeric() || "._$".contains(it));
         is_name && (["com.", "io.", "net.", "org."].iter().any(|top| text.starts_with(top)) || text.matches('.').count() > 2)
     };
-    let of_plugins: Vec<String> = sub_plugins(plugins, config).into_iter().map(|part| part.class_key).collect();
+    let of_plugins = plugin_class_keys(plugins, config);
     let names_class =
         |key: &String| key != "connector.class" && !of_plugins.contains(key) && config[key].split(',').map(str::trim).any(is_class);
     let keys: Vec<&String> = config.keys().filter(|key| names_class(key)).collect();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_api::Properties;
-use ottla_connect_core::config::{lacks_other_class, missing_plugins, old_names, providers_in, requests_java_runtime};
+use ottla_connect_core::config::{lacks_other_class, missing_plugins, old_names, plugin_class_keys, providers_in, requests_java_runtime};
 use ottla_connect_rest::bodies::{self, NewConnector};
 use ottla_connect_rest::encode_segment;
 use ottla_connect_rest::secrets::HIDDEN;
@@ -60,6 +60,7 @@ impl HybridRequest<'_> {
         let path = format!("/connector-plugins/{}/config/validate", encode_segment(class));
         let (status, mut infos) = self.java.send(&Method::PUT, &path, &json!(config)).await?;
         if !status.is_success() {
+            self.reject_missing_class(config).await?;
             self.sanitize(config, &mut infos).await?;
             return Ok(vec![format!("Java's worker cannot validate the config: {}", infos["message"].as_str().unwrap_or_default())]);
         }
@@ -71,6 +72,18 @@ impl HybridRequest<'_> {
     async fn reject_ignored_keys(&self, config: &Properties, stored: &Properties) -> Result<()> {
         let refusals = self.ignored_key_errors(config, stored).await?;
         if refusals.is_empty() { Ok(()) } else { Err(RestError::bad_request(refusals.join(" "))) }
+    }
+
+    /// Names a class that Java's worker lacks. It reports a missing converter only as a null.
+    pub(super) async fn reject_missing_class(&self, config: &Properties) -> Result<()> {
+        for key in plugin_class_keys(self.plugins, config) {
+            if let Some(class) = config.get(&key).filter(|class| !class.trim().is_empty() && !class.contains("${"))
+                && !self.java.has_plugin(class).await?
+            {
+                return Err(RestError::bad_request(format!("Java's worker lacks the class {class} of {key}; add its jar to plugin.path.")));
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether a config uses a config provider that only the child JVM has.
@@ -131,6 +144,8 @@ impl HybridRequest<'_> {
         let (status, mut answer) = self.java.send(&method, path, body).await?;
         if status.is_success() {
             self.java.remember(name, Some(&answer));
+        } else if status.is_server_error() {
+            self.reject_missing_class(config).await?;
         }
         self.sanitize(config, &mut answer).await?;
         Ok(response(status, &answer))
@@ -240,6 +255,9 @@ impl HybridRequest<'_> {
         reject_masked_values(&config)?;
         self.keep_out_of_log(&config).await?;
         let (status, mut infos) = self.java.send(&Method::PUT, &self.path(), &json!(config)).await?;
+        if status.is_server_error() {
+            self.reject_missing_class(&config).await?;
+        }
         self.sanitize_validation(&config, &mut infos).await?;
         Ok(Some(response(status, &infos)))
     }
