@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla::connect::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, JsonMap, Offsets, Plugin, Properties, Record,
-    Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask, SourceBatch, SourceConnector, SourceTask, Written, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, JsonMap, Offsets, Plugin, Properties, PutProgress,
+    Record, Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask, SourceBatch, SourceConnector, SourceTask, Written,
+    async_trait,
 };
 use ottla_connect::{Server, Settings};
 use serde_json::{Value, json};
@@ -45,6 +46,7 @@ pub(crate) struct Script {
     /// The number of `pre_commit` calls that discard unflushed values and request a retry.
     pub(crate) failing_commits: usize,
     pub(crate) keeps_earlier_puts: bool,
+    pub(crate) progress: Option<PutProgress>,
 }
 
 #[derive(Clone, Default)]
@@ -135,6 +137,10 @@ impl SinkTask for ScriptedPlugin {
         let kept = values.into_iter().enumerate().filter(|(index, _)| rejections.iter().all(|rejection| rejection.index != *index));
         script.written.extend(kept.map(|(_, value)| value));
         Ok(rejections)
+    }
+
+    fn take_progress(&mut self) -> Option<PutProgress> {
+        self.script().progress.take()
     }
 
     fn keeps_earlier_puts(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ottla::connect::{ConnectError, Rejection};
+use ottla::connect::{ConnectError, PutProgress, Rejection};
 use serde_json::json;
 use test_support::wait::eventually;
 
@@ -109,6 +109,21 @@ fn a_task_that_fails_commits_its_earlier_puts_only_if_it_has_kept_them() {
     stage.ask("POST", "/tasks/0/restart", None);
     wait_for_commit(&stage, 1);
     assert_eq!(stage.script().written, ["a", "a"]);
+}
+
+#[test]
+fn a_failed_put_is_committed_up_to_its_first_unwritten_record() {
+    for error in [ConnectError::failed("down"), ConnectError::retriable("away")] {
+        let (stage, mut error) = (Harness::new(&[]), Some(error));
+        let rejections = [1, 3].map(|index| Rejection { index, error: ConnectError::data("no room") });
+        stage.script().progress = Some(PutProgress::new(vec![true, true, false, true], rejections.into()));
+        stage.script().judge = Some(Box::new(move |_| error.take().map_or(Ok(Vec::new()), Err)));
+        stage.broker.produce("in", &["a", "bad", "b", "c"]);
+        stage.create(json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}));
+        wait_for_commit(&stage, 4);
+        assert_eq!(stage.script().written, ["b", "c"]);
+        assert_eq!(stage.broker.tool(&["get-offsets", "--topic", "dead"]), "dead:0:1\n");
+    }
 }
 
 #[test]

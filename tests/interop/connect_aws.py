@@ -9,6 +9,7 @@ import os
 from pathlib import Path
 
 from harness import Suite, sh
+from harness.connect import Worker
 from harness.moto import Moto, without_aws
 from harness.web import (
     PLAIN_JSON,
@@ -176,6 +177,7 @@ def logins(rig):
     config = rig.config("guarded", 1, dead_letters("guarded"))
     rig.worker.put("guarded", config | {"aws.secret.access.key": "wr0ng"})
     rig.expect_failure("guarded", "SignatureDoesNotMatch")
+    rig.expect_failure("guarded", "does not restart by itself")
     rig.worker.put("guarded", config | {"s3.bucket.name": "missing"})
     rig.expect_failure("guarded", "NoSuchBucket")
     rig.worker.put(
@@ -193,6 +195,78 @@ def logins(rig):
     rig.expect_objects("topics/guarded/partition=0/", {"guarded+0+0000000000.json": "1\n"})
     rig.expect_log("allow s3:GetObject")
     assert "wr0ng" not in rig.worker.said() and secret not in rig.worker.said()
+
+
+def roles(rig):
+    """One mock on loopback plays ECS's agent, EC2's metadata service, STS and the bucket."""
+    signers = []
+
+    def keys(name):
+        ends = {"Expiration": "2100-01-01T00:00:00Z"}
+        return {"AccessKeyId": name, "SecretAccessKey": "s", "Token": "t", "SessionToken": "t"} | ends
+
+    def answer(request):
+        signer = request.headers.get("authorization", "").partition("=")[2].split("/")[0]
+        if request.path.endswith(("/agent", "/ec2")):
+            return Response(200, keys(request.path.rpartition("/")[2]))
+        if request.path.startswith("/latest/"):
+            return Response(200, b"ec2")
+        if b"ExternalId=123" in request.body:
+            fields = keys(f"assumed-by-{signer}").items()
+            return Response(200, "".join(f"<{tag}>{it}</{tag}>" for tag, it in fields).encode())
+        signers.append(signer)
+        return Response(403, b"<Error><Code>InvalidAccessKeyId</Code></Error>")
+
+    server = Scripted(answer)
+    env = without_aws(str(rig.home / "none")) | {
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI": server.url + "/agent",
+        "AWS_EC2_METADATA_SERVICE_ENDPOINT": server.url,
+        "AWS_EC2_METADATA_DISABLED": "false",
+        "AWS_ENDPOINT_URL_STS": server.url,
+    }
+    worker = Worker(rig.suite, "aws-roles", rig.broker, env=env)
+    config = rig.config("roles", 1, {"store.url": server.url})
+    config = {key: value for key, value in config.items() if not key.startswith("aws.")}
+    role = {"class": "io.confluent.connect.s3.auth.AwsAssumeRoleCredentialsProvider"}
+    role |= {"sts.role.arn": "arn:aws:iam::1:role/r", "sts.role.external.id": "123"}
+    instance = {"class": "InstanceProfileCredentialsProvider"}
+    for name, more in {"agent": {}, "ec2": instance, "assumed-by-agent": role}.items():
+        worker.put(name, config | {f"s3.credentials.provider.{k}": v for k, v in more.items()})
+        trace = worker.wait_for_failure(name)
+        assert signers[-1:] == [name], (signers, trace)
+    worker.stop()
+    server.stop()
+
+
+def projection(rig):
+    old = [{"field": "n", "type": "int32"}]
+    new = [*old, {"field": "added", "type": "int32", "default": 7}]
+    rows = [(old, {"n": 0}), (new, {"n": 1, "added": 1}), (old, {"n": 2})]
+    values = [{"schema": {"type": "struct", "fields": it}, "payload": row} for it, row in rows]
+    rig.produce("mixed", [(None, value) for value in values])
+    keys = {"schema.compatibility": "BACKWARD", "value.converter.schemas.enable": "true"}
+    rig.worker.run("mixed", rig.config("mixed", 2, keys))
+    expected = {"0.json": '{"n":0}\n', "1.json": '{"n":1,"added":1}\n{"n":2,"added":7}\n'}
+    rig.expect_objects("topics/mixed/partition=0/mixed+0+000000000", expected)
+
+
+def failed_upload(rig):
+    """The objects before a failed one are committed, and the failed one is written whole."""
+    puts = []
+
+    def relay(request):
+        if request.method == "PUT":
+            puts.append(request.body)
+            if len(puts) == 2:
+                return Response(400, b"<Error><Code>Odd</Code></Error>")
+        return fetch(rig.moto.port, request)
+
+    server = Scripted(relay)
+    rig.produce("half", [(None, number) for number in range(4)])
+    rig.worker.put("half", rig.config("half", 2, {"store.url": server.url}))
+    rig.expect_committed("half", 4)
+    assert puts == [b"0\n1\n", b"2\n3\n", b"2\n3\n"], puts
+    server.stop()
 
 
 def topic_made_again(rig):
@@ -291,6 +365,9 @@ def functions(rig):
         if faults:
             return faults.pop()
         payloads = [it["payload"] for it in json.loads(request.body)]
+        if len(payloads) > 2:
+            late = {"errorType": "Sandbox.Timedout"}
+            return Response(200, late, {"X-Amz-Function-Error": "Unhandled"})
         if any(it["value"] == "bad" for it in payloads):
             error = {"errorType": "TypeError", "errorMessage": "not a number"}
             return Response(200, error, {"X-Amz-Function-Error": "Unhandled"})
@@ -341,5 +418,5 @@ def functions(rig):
 
 def connect_aws(suite: Suite) -> None:
     tests = [objects, avro, large_objects, logins, topic_made_again, archived_object]
-    tests += [outages, kills, functions]
+    tests += [roles, projection, failed_upload, outages, kills, functions]
     run_tests(suite, "connect-aws", lambda: AwsRig(suite), *tests)

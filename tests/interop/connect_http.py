@@ -104,6 +104,47 @@ def bad_records(rig):
         assert "errors.tolerance=all" in rig.worker.refusal("skipping", keys | skipping)
 
 
+def restarts(rig):
+    """No restart repeats an accepted request, whether the task has failed or is backing off."""
+    values = [str(number) for number in range(30)]
+    rig.create("paid", 3)
+    rig.produce("paid", zip(values, values))
+    dates = {"Date": "Thu, 01 Jan 2026 00:00:00 GMT"}
+    dates["Retry-After"] = "Thu, 01 Jan 2026 00:00:59 GMT"
+    faults = {7: [Response(404), Response(404)], 22: [Response(503, headers=dates)]}
+
+    def refuse(_):
+        return bool(faults.get(len(got))) and faults[len(got)].pop()
+
+    with receiver(refuse) as (server, got):
+        rig.worker.put("paid", config("paid", server.url))
+        rig.expect_log("trying again in 59000 ms")
+        rig.worker.ask("POST", "/connectors/paid/tasks/0/restart")
+        rig.expect_committed("paid", 30)
+        assert sorted(bodies(got)()) == sorted(values), bodies(got)()
+
+
+def server_errors(rig):
+    """A record that gets 500 is skipped only once a later one has succeeded."""
+    rig.produce("odd", [(None, "a"), (None, "BAD")])
+    server = Scripted(lambda it: Response(500 if b"BAD" in it.body else 200, it.body + b"!"))
+    keys = {"max.retries": "1", "batch.max.size": "4", "errors.restart.enable": "false"}
+    keys |= {f"reporter.{it}.topic.name": "${connector}-" + it for it in ("result", "error")}
+    keys["reporter.result.topic.value.format"] = "string"
+    rig.worker.run("odd", config("odd", server.url, keys, dead_letters("odd")))
+    rig.expect_log("skipped only if a later one succeeds")
+    rig.expect_committed("odd", 1)
+    rig.produce("odd", [(None, value) for value in ("BAD too", "b", "c")])
+    rig.expect_committed("odd", 5)
+    assert rig.consume("odd-dead", 2) == ["BAD", "BAD too"]
+    assert rig.consume("odd-result", 3) == ["a!", "b!", "c!"]
+    assert json.loads(rig.consume("odd-error", 1)[0]).endswith("Server Error: BAD!")
+    rig.produce("odd", [(None, "BAD")] * 60)
+    rig.expect_failure("odd", "500 Internal")
+    rig.expect_committed("odd", 5)
+    server.stop()
+
+
 def slow_server(rig):
     """The records of one poll take longer than the group waits for a member."""
     values = [str(number) for number in range(40)]
@@ -111,7 +152,7 @@ def slow_server(rig):
     with receiver(lambda _: time.sleep(0.2) or False) as (server, got):
         keys = {"consumer.override.max.poll.interval.ms": "6000"}
         rig.worker.run("slow", config("slow", server.url, keys))
-        rig.expect(lambda: len(got) > len(values) or bool(rig.worker.offsets("slow")), True)
+        rig.expect_committed("slow", len(values))
         assert bodies(got)() == values, bodies(got)()
 
 
@@ -123,7 +164,8 @@ def slow_server_and_a_strict_worker(rig):
     worker = Worker(rig.suite, "http-strict-worker", rig.broker, *keys)
     with receiver(lambda _: time.sleep(0.2) or False) as (server, got):
         worker.run("strict", config("strict", server.url))
-        rig.expect(lambda: len(got) > len(values) or bool(worker.offsets("strict")), True)
+        done = [{"kafka_offset": len(values)}]
+        rig.expect(lambda: [it["offset"] for it in worker.offsets("strict")], done)
         worker.stop()
         assert bodies(got)() == values, bodies(got)()
 
@@ -142,6 +184,7 @@ def logins(rig):
         rig.expect_failure(
             "basic", "401 Unauthorized; check connection.user and connection.password"
         )
+        rig.expect_failure("basic", "does not restart by itself")
         rig.worker.put("basic", keys | {"connection.password": "s3cret"})
         rig.expect(bodies(got), ["a"])
         rig.worker.delete("basic")
@@ -278,6 +321,8 @@ def connect_http(suite: Suite) -> None:
         lambda: Rig(suite, "http"),
         batches,
         bad_records,
+        restarts,
+        server_errors,
         slow_server,
         slow_server_and_a_strict_worker,
         logins,

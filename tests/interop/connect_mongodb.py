@@ -157,6 +157,11 @@ def bad_records(rig):
     lines += ['{"_id": {"$ne": null}}\t{"n": 9}\n', '{"_id": 5}\t{"n": 5}\n']
     keyed = ["--reader-property", "parse.key=true"]
     rig.tool("console-producer", "--topic", "d", *keyed, lines="".join(lines))
+    # Nothing after a fatal record is written, because the next task would repeat it.
+    rig.worker.put("strict", rig.sink("d", "d", {}))
+    assert "offset 1 of d-0" in rig.worker.wait_for_failure("strict")
+    assert rig.mongo.documents("d") == [{"_id": 1, "n": 1}]
+    rig.worker.delete("strict")
     tolerant = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
     rig.worker.run("to-d", rig.sink("d", "d", tolerant))
     dead = sorted(rig.values("dead", 4).splitlines())

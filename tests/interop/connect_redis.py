@@ -106,6 +106,18 @@ def bad_records(rig: Rig) -> None:
     assert int(rig.redis.call("TTL", "bad:c")[0]) > 0
 
 
+def partial_failure(rig: Rig) -> None:
+    """Restarts because of one list do not append to another again."""
+    rig.redis.call("SET", "shut", "x")
+    for topic in ("shut", "free"):
+        rig.produce(topic, "a 1", "b 2")
+    rig.worker.put("both", rig.config("shut,free", "LIST"))
+    rig.expect_trace("both", "WRONGTYPE")
+    rig.redis.call("DEL", "shut")
+    rig.expect("LRANGE shut 0 -1", "a b")
+    rig.expect("LRANGE free 0 -1", "a b")
+
+
 def logins(rig: Rig) -> None:
     rig.produce("login", "a 1")
     rig.redis.call("ACL", "SETUSER", "app", "on", ">app-secret", "~login:*", "+set")
@@ -247,7 +259,7 @@ def connect_redis(suite: Suite) -> None:
                 used[0].worker.delete(name)
 
     tests = [types, bad_records, logins, missing_replica, tls, outages, silent_from_the_start]
-    for test in [*tests, late_batch]:
+    for test in [*tests, partial_failure, late_batch]:
         suite.test(f"connect-redis-{test.__name__.replace('_', '-')}", partial(run, test))
     for rig in used:
         rig.worker.stop()

@@ -99,6 +99,20 @@ def fields_change(rig):
         org.change(1, N__c="text")
         org.now += 100
         rig.expect_failure("fields", "The field N__c of the Lead 00Q000000000000001 does not fit")
+        rig.worker.put("fields", config(org, "fields", {"errors.tolerance": "all"}))
+        assert rows(rig, "fields", 5)[-1]["N__c"] is None
+        rig.expect_ledger("fields", "unconvertible-value")
+        rig.worker.run("strings", config(org, "strings", {"salesforce.string.fields": "N__c"}))
+        assert rows(rig, "strings", 1)[0]["N__c"] == "text"
+
+
+def query_timeouts(rig):
+    with an_org() as org:
+        org.max_scanned = 10
+        for number in range(100):
+            org.change(number, age=100 + (99 - number) ** 3, Name=str(number))
+        rig.worker.run("large", config(org, "large", {"batch.max.rows": "4"}))
+        assert names(rig, "large", 100) == [str(number) for number in range(100)]
 
 
 def logins(rig):
@@ -146,6 +160,7 @@ def logins(rig):
         by_password = config(org, "password", USER, {"salesforce.grant.type": "PASSWORD"})
         rig.worker.put("password", by_password)
         rig.expect_failure("password", "invalid_grant authentication failure")
+        rig.expect_failure("password", "does not restart by itself")
         by_password["salesforce.password.token"] = "TOKEN"
         rig.worker.put("password", by_password | {"salesforce.object": "Leed"})
         rig.expect_failure("password", "check salesforce.object")
@@ -245,5 +260,5 @@ def exactly_once(rig):
 
 def connect_salesforce(suite: Suite) -> None:
     tests = [changes, empty_pages, fields_change, logins, limits_and_outages]
-    tests += [silent_from_the_start, exactly_once]
+    tests += [query_timeouts, silent_from_the_start, exactly_once]
     run_tests(suite, "connect-salesforce", lambda: Rig(suite, "salesforce"), *tests)

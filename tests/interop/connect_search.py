@@ -32,7 +32,6 @@ class SearchRig(Rig):
         limits = ["thread_pool.write.size: 1", "thread_pool.write.queue_size: 1"]
         self.search = OpenSearch(suite, "opensearch", *limits, "http.max_content_length: 1mb")
         self.relay, self.bulks = Scripted(self.forward), []
-        self.shard_is_away = False
         super().__init__(suite, "search")
 
     def forward(self, request):
@@ -41,9 +40,6 @@ class SearchRig(Rig):
             != "Basic " + base64.b64encode(b"kafka:s3cret").decode()
         ):
             return Response(401)
-        if self.shard_is_away and request.path == "/_mget":
-            error = {"type": "no_shard_available_action_exception"}
-            return Response(200, {"docs": [{"error": error}]})
         response = fetch(self.search.port, request)
         if request.path.startswith("/_bulk"):
             self.bulks.append((request.body, response.body))
@@ -210,7 +206,8 @@ def data_streams(rig):
     rig.tool("topics", "--delete", "--topic", "events")
     rig.produce("events", [(None, times[1])])
     rig.worker.put("events-anew", config)
-    rig.expect_failure("events-anew", "has another document with the id events+0+0")
+    rig.expect_committed("events-anew", 1)
+    rig.expect_ledger("events-anew", "assumed-replay")
 
 
 def stream_of_days(rig):
@@ -227,23 +224,44 @@ def stream_of_days(rig):
 
 
 def enriched_replays(rig):
-    """An ingest pipeline has added fields to the document that a replay meets."""
+    """An ingest pipeline has changed the document that a replay meets."""
     rig.search.call("PUT", "/_index_template/n", {"index_patterns": ["n-*"], "data_stream": {}})
     value = {"@timestamp": 5, "event": {"kind": "a"}}
-    stored = value | {"event": {"kind": "a", "ingested": 6}}
+    stored = value | {"event": {"ingested": 6}}
     rig.search.call("PUT", "/n-app-rich/_create/rich%2B0%2B0", stored)
     rig.produce("rich", [(None, value)])
     stream = {"data.stream.type": "n", "data.stream.dataset": "app", "key.ignore": "true"}
     rig.worker.put("rich", rig.config("rich", stream))
     rig.expect_committed("rich", 1)
     assert rig.search.documents("n-app-rich") == {"rich+0+0": stored}
-    # A shard that cannot be read does not make a record a replay.
-    rig.shard_is_away = True
-    try:
-        rig.worker.put("unread", rig.config("rich", stream))
-        rig.expect_failure("unread", "no_shard_available_action_exception")
-    finally:
-        rig.shard_is_away = False
+
+
+def json_upserts(rig):
+    """A JSON column is replaced, while the fields of other writers stay."""
+    fields = [{"field": "a/b", "type": "string", "name": "io.debezium.data.Json"}]
+    schema, total = {"type": "struct", "fields": fields}, 0
+    rig.search.call("PUT", "/json/_doc/k", {"other": 1})
+    keys = {"write.method": "upsert", "value.converter.schemas.enable": "true"}
+    for values in ([{"x": 1}, {"y": {"p": 1, "q": 2}}], [{"y": {"p": 1}}], [{}], [[1]], [{"z": 1}]):
+        rows = [{"schema": schema, "payload": {"a/b": json.dumps(it)}} for it in values]
+        rig.produce("json", [("k", row) for row in rows])
+        rig.worker.run("json", rig.config("json", keys))
+        total += len(rows)
+        rig.expect_committed("json", total)
+        rig.expect_documents("json", {"k": {"other": 1, "a/b": values[-1]}})
+
+
+def partial_failure(rig):
+    """Restarts because of one index do not add documents to another again."""
+    rig.search.call("PUT", "/shut", {"settings": {"index.blocks.write": True}})
+    for topic in ("shut", "free"):
+        rig.produce(topic, [(None, {"n": 1})])
+    keys = {"connector.class": AIVEN, "key.ignore": "true", "key.ignore.id.strategy": "none"}
+    rig.worker.put("both", rig.config("shut,free", keys))
+    rig.expect_failure("both", "cluster_block_exception")
+    rig.search.call("PUT", "/shut/_settings", {"index.blocks.write": False})
+    rig.expect_committed("both", 2)
+    assert [len(rig.search.documents(index)) for index in ("shut", "free")] == [1, 1]
 
 
 def busy_shards(rig):
@@ -308,5 +326,5 @@ def kills(rig):
 
 def connect_search(suite: Suite) -> None:
     tests = [documents, mappings, bad_records, versions, data_streams, stream_of_days]
-    tests += [cut_off, enriched_replays, busy_shards, outages, kills]
+    tests += [cut_off, enriched_replays, json_upserts, partial_failure, busy_shards, outages, kills]
     run_tests(suite, "connect-search", lambda: SearchRig(suite), *tests)

@@ -48,6 +48,8 @@ class Salesforce:
         self.cursors: dict[str, dict[str, Any]] = {}
         #: Returns whether a signature of some bytes is that of the connected app.
         self.is_signed: Callable[[bytes, bytes], bool] = lambda data, signature: False
+        #: A query that matches more rows times out.
+        self.max_scanned = 1_000_000
         self.login, self.org = Scripted(self.log_in), Scripted(self.serve)
 
     def change(self, number: int, age: int = 0, **values: object) -> None:
@@ -116,6 +118,8 @@ class Salesforce:
         )
         places = sorted((row["SystemModstamp"], row["Id"]) for row in self.rows.values())
         found = [it for it in places if it > (since, query["id"] or "") and it[0] < before]
+        if len(found) > self.max_scanned:
+            return error(400, "QUERY_TIMEOUT", "Your query request was running for too long.")
         found = found[: int(query["limit"])]
 
         def record(stamp: int, name: str) -> dict[str, Any]:

@@ -159,6 +159,12 @@ class Rig:
 
         self.worker.wait_for_status(name, has_failed, f"FAILED with {words}")
 
+    def expect_ledger(self, name: str, *kinds: str) -> None:
+        def read() -> list[str]:
+            return [it["kind"] for it in self.worker.status(name)["connector"].get("ledger", [])]
+
+        self.expect(read, list(kinds))
+
     def expect_log(self, words: str) -> None:
         self.expect(lambda: words in self.worker.said(), True)
 

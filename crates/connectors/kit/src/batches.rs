@@ -176,14 +176,12 @@ impl BatchTask {
         state.progress.done.resize(end, true);
         state.halves.pop();
         state.retries = None;
+        let fatal = unfit.first().filter(|_| self.settings.on_error == OnBadRecord::Fail).map(|bad| ConnectError::failed(&bad.error));
         for Rejection { index, error } in unfit {
             self.report(&records[index], Err(error.clone()));
-            self.state.progress.rejections.extend(self.settings.on_error.apply(records, index, error.clone(), &self.context));
-            if self.settings.on_error == OnBadRecord::Fail {
-                return Err(to_fatal(error));
-            }
+            self.state.progress.rejections.extend(self.settings.on_error.apply(records, index, error, &self.context));
         }
-        Ok(())
+        fatal.map_or(Ok(()), Err)
     }
 
     /// Handles the failure of `count` items, the first of which is `rest[0]`. Returns an error if
@@ -340,7 +338,8 @@ mod tests {
         }
     }
 
-    /// Puts one record per letter, as the worker does. Returns each accepted record's request, or `!` for a bad one.
+    /// Puts one record per letter, as the worker does. Returns each accepted record's request, or
+    /// `!` for a bad one.
     async fn put(letters: &str, on_error: OnBadRecord, outage: usize) -> String {
         let settings = BatchSettings { records: 4, bytes: 100, retries: Retries::new(1, Duration::ZERO), on_error, reports: true };
         let mut task = BatchTask::new(Box::new(Server { outage }), settings, Context::new("c", None, |_| {}));

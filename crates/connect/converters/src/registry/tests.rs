@@ -72,3 +72,17 @@ async fn a_null_read_as_its_default_is_recorded_in_the_ledger() {
         assert_eq!((data.value.get("n").and_then(Value::as_i64), converter.take_discrepancies().len()), (read, entries), "{given}");
     }
 }
+
+#[tokio::test]
+async fn the_ledger_has_the_nulls_and_types_that_protobuf_loses() {
+    let text = r#"syntax = "proto3"; message Row { int32 plain = 1; optional int32 kept = 2; int32 day = 3; }"#;
+    let url = start_mock_registry(serde_json::json!({"id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": text}).to_string());
+    let settings = [("schema.registry.url", url.as_str()), ("auto.register.schemas", "false"), ("use.latest.version", "true")];
+    let config = super::options::protobuf().parse(&settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect());
+    let mut converter = super::converter::new(SchemaType::Protobuf, &config.expect("a config"), false).expect("a converter");
+    let (int, day) = (Schema::shared(Type::Int32, true), Schema::new(Type::Int32).with_name("io.debezium.time.Date"));
+    let schema = SchemaRef::new(Schema::structure(vec![Field::new("plain", int.clone()), Field::new("kept", int), Field::new("day", day)]));
+    let data = Data::new(schema.clone(), Struct::new(schema, vec![Value::Null, Value::Null, Value::Int32(1)]));
+    converter.encode("t", &data, &mut Vec::new()).await.expect("written");
+    assert_eq!(Vec::from_iter(converter.take_discrepancies().into_iter().filter_map(|it| it.column)), ["plain", "day"]);
+}
