@@ -243,7 +243,11 @@ impl BackupIndex {
     /// Returns whether the log restarted without these records, e.g. after losing its disk.
     fn has_records_lost_by(&self, log: &Log) -> bool {
         let shares_nothing = log.end_offset_for_epoch(self.last_epoch).is_some_and(|(_, end)| end <= self.log_start_offset);
-        shares_nothing && self.size_bytes > 0 && self.log_start_offset < self.end_offset
+        shares_nothing && self.has_records()
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        self.size_bytes > 0 && self.log_start_offset < self.end_offset
     }
 
     /// Returns whether this backup can be extended: the log matches it and has not shrunk much.

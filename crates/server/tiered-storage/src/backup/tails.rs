@@ -111,8 +111,9 @@ impl LogTails {
         // Close it first, because even a failed request may store a newer index.
         let known = self.close((topic_id, log.topic_partition().partition));
         if let Some(tail) = logs::back_up(store, log, topic_id, leader_epoch, now_ms, known.as_ref(), is_leader).await? {
-            // An earlier leader may still replace its own index.
-            let open_in_epoch = logs::writer_epoch(&tail.base).filter(|epoch| *epoch == leader_epoch);
+            // An earlier leader may still replace its own index. The first records need an index,
+            // because a later leader checks only that for records that its log has lost.
+            let open_in_epoch = logs::writer_epoch(&tail.base).filter(|epoch| *epoch == leader_epoch && tail.index.has_records());
             self.insert(tail, open_in_epoch);
         }
         Ok(())

@@ -122,7 +122,10 @@ async fn a_failed_request_never_loses_a_backup() {
 #[tokio::test]
 async fn a_tail_replaces_the_backup_of_a_log_that_has_shrunk() {
     let leader = Leader::with_store(&Memory::new());
-    (0..2).for_each(|offset| leader.write(batch_at(offset, 0)));
+    assert!(leader.back_up(0).await);
+    leader.write(batch_at(0, 0));
+    assert!(!leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await, "the first records need an index");
+    leader.write(batch_at(1, 0));
     assert!(leader.back_up(0).await);
     leader.log.truncate_fully_and_start_at(5).expect("emptied");
     leader.write(batch_at(5, 0));
