@@ -9,6 +9,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/base/resource-limits/src/limits.rs", "only the process's own limits count"),
     ("crates/base/resource-limits/src/threads.rs", "there is no evidence against a job"),
     ("crates/base/resource-limits/src/watcher.rs", "the watcher does not start"),
+    ("crates/base/security/src/http/progress.rs", "only writes to the socket count as progress"),
     ("crates/connectors/file/src/sink.rs", "the test runs only on Linux"),
     ("crates/server/log/src/storage/fs/calls.rs", "the calling thread asks for the file's name"),
     ("crates/server/log/src/storage/fs/faults.rs", "the tests use an ordinary temporary directory"),

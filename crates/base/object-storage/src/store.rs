@@ -37,12 +37,18 @@ pub enum Condition {
     Unchanged(Version),
 }
 
-impl Condition {
-    pub(crate) fn with_unquoted_etag(mut self) -> Condition {
-        if let Condition::Unchanged(Version(Tag::OfServer(UpdateVersion { e_tag: Some(etag), .. }))) = &mut self {
+impl Version {
+    pub(crate) fn with_unquoted_etag(mut self) -> Version {
+        if let Tag::OfServer(UpdateVersion { e_tag: Some(etag), .. }) = &mut self.0 {
             *etag = etag.trim_start_matches("W/").replace('"', "");
         }
         self
+    }
+}
+
+impl Condition {
+    pub(crate) fn with_unquoted_etag(self) -> Condition {
+        if let Condition::Unchanged(version) = self { Condition::Unchanged(version.with_unquoted_etag()) } else { Condition::Absent }
     }
 
     /// Evaluates the condition, for stores that use an object's content as its version.

@@ -71,7 +71,7 @@ impl Cloud {
         loop {
             let read = self.read_once(key, options.clone(), max_bytes).await;
             let found = match &read {
-                Ok((_, meta)) => Some(version_of(meta)),
+                Ok((_, meta)) => Some(version_of(meta).with_unquoted_etag()),
                 Err(error) if error.is_not_found() || error.answer().is_some_and(|answer| answer.status == 404) => None,
                 Err(_) => return read,
             };
@@ -157,7 +157,7 @@ impl Store for Cloud {
     }
 
     async fn put(&self, key: &str, data: Bytes, condition: Option<Condition>) -> Result<Version> {
-        let replaced = if let Some(Condition::Unchanged(version)) = &condition { Some(version.clone()) } else { None };
+        let replaced = if let Some(Condition::Unchanged(version)) = &condition { Some(version.clone().with_unquoted_etag()) } else { None };
         let mode = match condition {
             None => PutMode::Overwrite,
             Some(Condition::Absent) => PutMode::Create,
@@ -166,7 +166,7 @@ impl Store for Cloud {
         };
         let written = self.api.put_opts(&path(key)?, data.into(), mode.into()).await.map_err(convert_error)?;
         let written = Version(Tag::OfServer(written.into()));
-        self.recent_writes.record(key, replaced.filter(|replaced| *replaced != written));
+        self.recent_writes.record(key, replaced.filter(|replaced| *replaced != written.clone().with_unquoted_etag()));
         Ok(written)
     }
 

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::store::{MAX_LAG, Version};
 
-/// The time and the key of each write, with the version that it replaced if that is known.
+/// The time and the key of each write, with the unquoted version that it replaced, if known.
 #[derive(Default)]
 pub(super) struct RecentWrites(Mutex<VecDeque<(Instant, String, Option<Version>)>>);
 
