@@ -83,6 +83,8 @@ pub struct ListedSegment {
     pub id: Uuid,
     /// Whether the upload completed, as shown by the presence of its last object.
     pub is_whole: bool,
+    /// The number of required objects that are not listed.
+    pub missing_objects: usize,
     pub stored_bytes: u64,
     /// The size of the objects other than the manifest.
     pub(crate) data_bytes: u64,

@@ -159,6 +159,17 @@ async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
 }
 
 #[tokio::test]
+async fn a_lagging_replica_is_read_up_to_its_last_complete_segment() {
+    for object in [3, 4] {
+        let (dir, storage) = bucket(Layout::Aiven, &Partition::new("..."), &[0..2, 2..3]).await;
+        storage.bucket().delete(&storage.bucket().list("t-").await.unwrap()[object].key).await.unwrap();
+        assert_eq!(consume(&dir, "--tail 1").fails("from offset 2 on lack objects").out, "1.");
+        consume(&dir, "-o 0..2").prints("0.1.");
+        consume(&dir, "-n 1").prints("0.");
+    }
+}
+
+#[tokio::test]
 async fn the_user_chooses_between_topics_of_one_name() {
     let (dir, storage) = bucket(Layout::Aiven, &Partition::new(".."), &[0..1, 1..2]).await;
     let topic_id = Uuid::from_u128(2000);

@@ -52,6 +52,7 @@ impl RemoteStorage {
         let objects = self.0.bucket.list(&start).await.map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))?;
         let (prefix, wanted) = (prefix.clone(), topic.map(str::to_owned));
         self.decode(move || {
+            let is_required = |suffix: &str| layout == Layout::Aiven || suffix != layout.suffix_of(IndexType::Transaction);
             let mut segments = BTreeMap::new();
             for object in objects {
                 let Some((name, suffix)) = object.key.strip_prefix(prefix.as_str()).and_then(|key| layout.parse(key)) else { continue };
@@ -67,10 +68,12 @@ impl RemoteStorage {
                     start_offset,
                     id,
                     is_whole: false,
+                    missing_objects: layout.suffixes().iter().filter(|suffix| is_required(suffix)).count(),
                     stored_bytes: 0,
                     data_bytes: 0,
                     modified_ms: 0,
                 });
+                listed.missing_objects -= usize::from(is_required(suffix));
                 listed.is_whole |= suffix == layout.suffixes()[0];
                 listed.stored_bytes = listed.stored_bytes.saturating_add(object.size);
                 listed.data_bytes = listed.data_bytes.saturating_add(if suffix == MANIFEST_SUFFIX { 0 } else { object.size });

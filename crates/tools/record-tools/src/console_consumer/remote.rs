@@ -76,8 +76,8 @@ async fn read(
     writer: &mut Writer,
 ) -> Result<(), EndReason> {
     let storage = remote.open(session).await?;
-    let (mut holes, mut newest) = (0, Vec::new());
-    let (tiered, backups) = find::load_partitions(session, request, &storage).await?;
+    let (mut holes, mut lagging, mut newest) = (0, 0, Vec::new());
+    let (tiered, backups) = find::load_partitions(session, request, &storage, &mut lagging).await?;
     for FoundPartition { mut history, mut unread } in tiered {
         if printer.has_reached_limit() {
             break;
@@ -111,6 +111,7 @@ async fn read(
         }
         holes += usize::from(backup.has_missing_objects);
     }
+    holes += if printer.has_reached_limit() { 0 } else { lagging };
     // Report and reset the counters now, since printing filters the tail again.
     printer.search.conclude(session);
     let newest: Vec<ConsumerRecord> = newest.into_iter().map(|(_, record)| record).collect();

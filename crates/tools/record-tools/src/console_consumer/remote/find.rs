@@ -26,11 +26,12 @@ pub(super) struct FoundPartition {
     pub(super) unread: Option<Vec<ListedSegment>>,
 }
 
-/// Returns the tiered partitions, and the backups of the compacted ones.
+/// Returns the tiered partitions, and the backups of the compacted ones. Adds omissions to `holes`.
 pub(super) async fn load_partitions(
     session: &mut Session,
     request: &ConsumerArgs,
     storage: &RemoteStorage,
+    holes: &mut usize,
 ) -> anyhow::Result<(Vec<FoundPartition>, Vec<RestoredPartition>)> {
     let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
@@ -68,6 +69,17 @@ pub(super) async fn load_partitions(
     if chosen.is_empty() && backups.is_empty() {
         return Err(no_segments_error(storage, " of these partitions"));
     }
+    // A lagging replica of a bucket can have the newest manifests without their other objects.
+    for all in std::mem::take(&mut chosen).chunk_by(is_same_partition) {
+        let (complete, lagging) = all.split_at(all.iter().rposition(|it| it.missing_objects == 0).map_or(0, |last| last + 1));
+        chosen.extend_from_slice(complete);
+        if let Some(ListedSegment { topic, partition, start_offset, .. }) = lagging.first()
+            && request.end_offset.is_none_or(|end| end > *start_offset)
+        {
+            session.warn(format_args!("the segments of {topic}-{partition} from offset {start_offset} on lack objects, and are left out"));
+            *holes += 1;
+        }
+    }
     let mut found = match request.start {
         StartPosition::Tail(count) if request.end_offset.is_none() && request.to.is_none() => {
             load_tails(session, storage, &chosen, count).await?
@@ -81,6 +93,10 @@ pub(super) async fn load_partitions(
     Ok((found, backups))
 }
 
+fn is_same_partition(one: &ListedSegment, other: &ListedSegment) -> bool {
+    (one.topic_id, one.partition) == (other.topic_id, other.partition)
+}
+
 /// Loads only the end of each long partition. Omits those whose end has a gap or has been replaced.
 async fn load_tails(
     session: &mut Session,
@@ -89,7 +105,7 @@ async fn load_tails(
     count: i64,
 ) -> anyhow::Result<Vec<FoundPartition>> {
     let (mut sample, mut partitions) = (Vec::new(), BTreeMap::new());
-    for all in listed.chunk_by(|one, other| (one.topic_id, one.partition) == (other.topic_id, other.partition)) {
+    for all in listed.chunk_by(is_same_partition) {
         let last = &all[all.len() - 1];
         let first =
             all.partition_point(|it| it.start_offset <= last.start_offset.saturating_sub(count)).saturating_sub(EXTRA_TAIL_SEGMENTS);
