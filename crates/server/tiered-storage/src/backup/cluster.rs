@@ -320,6 +320,20 @@ pub(super) async fn cluster_ids(store: &Store) -> Result<BTreeSet<String>> {
     Ok(names.iter().filter(|name| name.contains("/metadata/")).filter_map(|name| name.split('/').nth(1)).map(str::to_owned).collect())
 }
 
+/// Returns the tails of every cluster that has used the bucket.
+pub async fn tails_of_all_clusters(store: &Store) -> Result<TailsByIndex> {
+    let mut tails = TailsByIndex::new();
+    for id in cluster_ids(store).await? {
+        match Backup::load(store, &id).await {
+            Ok(backup) => logs::add_tails(&mut tails, backup.tails.into_values()),
+            Err(error) if error.is_unavailable() => return Err(error),
+            // The key of an earlier cluster may be retired.
+            Err(_) => {}
+        }
+    }
+    Ok(tails)
+}
+
 /// Returns advice for the user when the expected backup is missing.
 pub(super) async fn missing_backup_advice(store: &Store) -> Result<String> {
     let ids = cluster_ids(store).await?;

@@ -17,7 +17,6 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
-use super::cluster::{Backup, cluster_ids};
 use super::format::stored;
 use super::store::{Result, Store, backup_error, last_version_number, next_version_number, run_blocking};
 
@@ -433,20 +432,6 @@ pub(super) async fn back_up(
     names.retain(|name| !kept.contains(name));
     store.delete(&names).await?;
     Ok(Some(LogTail::after(key, name, index)))
-}
-
-/// Returns the tails of every cluster that has used the bucket.
-pub async fn tails_of_all_clusters(store: &Store) -> Result<TailsByIndex> {
-    let mut tails = TailsByIndex::new();
-    for id in cluster_ids(store).await? {
-        match Backup::load(store, &id).await {
-            Ok(backup) => add_tails(&mut tails, backup.tails.into_values()),
-            Err(error) if error.is_unavailable() => return Err(error),
-            // The key of an earlier cluster may be retired.
-            Err(_) => {}
-        }
-    }
-    Ok(tails)
 }
 
 /// Keeps the longest tail of each index.

@@ -138,7 +138,13 @@ async fn plan_partition(store: &Store, backup: &Backup, batches: &LogStartBatche
     }
     let leader_epoch = restored.leader_epoch.checked_add(LEADER_EPOCH_BUMP).filter(|epoch| VALID_LEADER_EPOCHS.contains(epoch));
     restored.leader_epoch = leader_epoch.ok_or_else(|| backup_error(format!("{} has used up its leader epochs", restored.name())))?;
-    schemas::skip_lost_ids(store, &mut restored, backup.metadata.time_ms).await?;
+    if partition == 0 && restored.complete_until_ms < i64::MAX {
+        let (topic, index) = (&wanted.name.topic, restored.index.clone().unwrap_or_default());
+        if let Some(id) = schemas::last_skipped_id(store, topic, &index, restored.leader_epoch / LEADER_EPOCH_BUMP).await? {
+            restored.corrections.extend(schemas::markers(id).map(|marker| (backup.metadata.time_ms, marker)));
+            restored.warnings.push(format!("{topic} may lack the newest schemas, so ottla's registry continues with the id {}", id + 1));
+        }
+    }
     Ok(restored)
 }
 
@@ -327,4 +333,25 @@ impl RestoredPartition {
 
 fn last_epoch(history: &History) -> i32 {
     history.leader_epochs.last().map_or(0, |(epoch, _)| *epoch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_gap_ends_a_partition_only_if_an_earlier_restore_ended_it_there() {
+        let segments = [0, 20].map(|start_offset| SegmentMetadata {
+            start_offset,
+            end_offset: start_offset + 9,
+            leader_epochs: vec![(0, start_offset)],
+            ..Default::default()
+        });
+        for (since_ms, leader_epoch, high_watermark, end) in [(0, 0, 30, 10), (1, 0, 30, 30), (1, LEADER_EPOCH_BUMP, 10, 10)] {
+            let mut history = History::new(&segments[1], vec![(0, 0)], segments.to_vec()).expect("a history");
+            let position = ReplicaOffsets { leader_epoch, high_watermark, ..Default::default() };
+            RestoredPartition::default().end_before_recent_gap(&mut history, position, since_ms);
+            assert_eq!(history.end_offset(), end);
+        }
+    }
 }

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::partition::{LEADER_EPOCH_BUMP, RestoredPartition};
+use super::logs::BackupIndex;
 use super::store::{Result, Store};
 
 /// The number of ids that a restore skips. It exceeds any registrations since the last backup.
@@ -16,15 +16,12 @@ fn parse_json(bytes: Option<Bytes>) -> Value {
     serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default()
 }
 
-/// Adds the registry's highest-id markers, if this is its partition and it may have lost records.
-pub(super) async fn skip_lost_ids(store: &Store, restored: &mut RestoredPartition, time_ms: i64) -> Result<()> {
-    if restored.partition != 0 || restored.complete_until_ms == i64::MAX {
-        return Ok(());
-    }
-    let index = restored.index.clone().unwrap_or_default();
+/// Returns the last id to skip, if this is a registry's topic. `restores` counts the cluster's restores,
+/// because the markers of earlier ones may be lost too.
+pub(super) async fn last_skipped_id(store: &Store, topic: &str, index: &BackupIndex, restores: i32) -> Result<Option<i64>> {
     let key = parse_json(index.sample_key(store).await?);
-    if restored.topic != "_schemas" && !(key["keytype"].is_string() && key["magic"].is_u64()) {
-        return Ok(());
+    if topic != "_schemas" && !(key["keytype"].is_string() && key["magic"].is_u64()) {
+        return Ok(None);
     }
     let (mut highest, max_id) = (0, i64::from(i32::MAX));
     index
@@ -33,12 +30,10 @@ pub(super) async fn skip_lost_ids(store: &Store, restored: &mut RestoredPartitio
             Ok(())
         })
         .await?;
-    // The markers of earlier restores may be lost too. The leader epoch counts those restores.
-    let id = highest + (SCHEMA_ID_BUMP * i64::from(restored.leader_epoch / LEADER_EPOCH_BUMP)).min((max_id - highest) / 2);
-    for context in CONTEXTS {
-        let key = format!(r#"{{"keytype":"NOOP","magic":0,"highestIdOf":"{context}"}}"#);
-        restored.corrections.push((time_ms, (key.into(), format!(r#"{{"id":{id}}}"#).into())));
-    }
-    restored.warnings.push(format!("{} may lack the newest schemas, so ottla's registry continues with the id {}", restored.topic, id + 1));
-    Ok(())
+    Ok(Some(highest + (SCHEMA_ID_BUMP * i64::from(restores)).min((max_id - highest) / 2)))
+}
+
+/// Returns the keys and values that tell the registry its highest id.
+pub(super) fn markers(id: i64) -> [(Bytes, Bytes); 2] {
+    CONTEXTS.map(|name| (format!(r#"{{"keytype":"NOOP","magic":0,"highestIdOf":"{name}"}}"#).into(), format!(r#"{{"id":{id}}}"#).into()))
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use ottla_log::metadata::image::{MetadataImage, TopicImage};
 use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_replication::tier::is_tiered;
-use ottla_tiered_storage::backup::{Store, logs};
+use ottla_tiered_storage::backup::{Store, cluster, logs};
 use ottla_tiered_storage::list::SegmentList;
 use ottla_tiered_storage::marker::{self, MarkerState, OwnerLog};
 use ottla_tiered_storage::records::OWNER_TOPIC;
@@ -77,7 +77,7 @@ impl Tiering {
     /// Another cluster's coordinator topic backups are exempt, as any running cluster extends them.
     async fn check_backups_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
-        let tails = logs::tails_of_all_clusters(&store).await.map_err(text)?;
+        let tails = cluster::tails_of_all_clusters(&store).await.map_err(text)?;
         for (topic_id, partition) in logs::backed_up_partitions(&store).await.map_err(text)? {
             let counts = |name: &str| !is_tiered(image, name) && (has_lost_notes || !topic_name::is_internal(name));
             let known = partition_in(image, topic_id, partition).filter(|(topic, _)| counts(&topic.name));
