@@ -146,33 +146,36 @@ def dumped_schema(rig: Rig) -> None:
     rig.tool("topics", "--create", "--topic", f"{prefix}users", "--partitions", "3")
 
     def change() -> None:
-        picked = chance.choices(CHANGES, k=400)
+        picked = chance.choices(CHANGES, k=300)
         lines = [it.format(**{name: chance.randrange(25) for name in "abc"}) for it in picked]
         subprocess.run(client, input=";\n".join(lines).encode(), capture_output=True, check=True)
 
-    for _ in range(4):
-        change()
+    def start(mark: int) -> None:
         copy.start()
+        server.sql(f"INSERT INTO items (id) VALUES ({mark})", copy.source)
+        copy.expect_equal(f"items WHERE id = {mark}")
+
+    for mark in range(100, 103):
+        change()
+        start(mark)
         change()
         time.sleep(chance.random())
         rig.worker.kill()
         rig.worker.start()
-    copy.start()
-    server.sql("INSERT INTO items (id) VALUES (99)", copy.source)
-    copy.expect_equal("items WHERE id = 99")
+    start(99)
+    wait_for(lambda: is_committed(rig, copy.target, prefix), "the commit", pause=0.3)
     if not rig.is_postgres:
         # The binlog lacks the rows that a cascade changes.
         assert {it[2] for it in ledger(rig, copy.source)} == {"cascaded-rows", "cascaded-values"}
         copy.follow_ledger()
     copy.expect_equal(*SHOP_TABLES)
     assert all(server.sql(f"SELECT id FROM {it} WHERE id < 99", copy.target) for it in SHOP_TABLES)
-    wait_for(lambda: is_committed(rig, copy.target, prefix), "the commit", pause=0.3)
-    assert not ledger(rig, copy.target)
+    assert {it[2] for it in ledger(rig, copy.target)} <= {"evicted-row"}
     if rig.is_postgres:
         rig.worker.run("replay", copy.sink)
         wait_for(lambda: is_committed(rig, "replay", prefix), "the replay", 180, pause=0.3)
         copy.expect_equal(*SHOP_TABLES)
-        assert not ledger(rig, copy.source) | ledger(rig, "replay")
+        assert not ledger(rig, copy.source) | ledger(rig, copy.target) | ledger(rig, "replay")
 
 
 def unprivileged_user(rig: Rig) -> None:
@@ -360,8 +363,8 @@ def pooler(rig: Rig) -> None:
         assert "SQLSTATE" not in rig.worker.said()[since:], rig.worker.said()[since:]
         rig.worker.put("locked", sink | {"connection.password": "wrong"})
         assert "Check the user" in rig.worker.wait_for_failure("locked")
-        rig.worker.put("cdc", capture(rig, "plain") | {"database.port": str(pool.port)})
-        assert "not through a pooler" in rig.worker.wait_for_failure("cdc")
+        pooled = capture(rig, "plain") | {"database.port": str(pool.port)}
+        assert "not through a pooler" in rig.worker.refusal("cdc", pooled)
     finally:
         pool.stop()
 

@@ -13,6 +13,7 @@ use ottla_data::java_text::exact_text;
 
 use super::config::{Flavor, Operation, PkMode, Settings};
 use super::event::{Event, Kind};
+use crate::driver::Table;
 
 /// The schema parameter in which `column.propagate.source.type` keeps the original name.
 const COLUMN_NAME: &str = "__debezium.source.column.name";
@@ -103,6 +104,13 @@ impl<'a> Change<'a> {
             return Err(row.shape_error(&format!("the value has no field to write; check {}", settings.words.field_list)));
         }
         Ok(Change { hides_id, ..change(settings.operation, entries, key_count)? })
+    }
+
+    /// Returns whether this is a CDC row with a value for every column that can be written.
+    pub(super) fn has_all_columns(&self, table: &Table, settings: &Settings) -> bool {
+        let is_given =
+            |name: &str| self.entries.iter().any(|it| it.name.eq_ignore_ascii_case(name) && !settings.placeholder.matches(&it.value));
+        self.is_from_cdc && table.columns.iter().all(|column| column.is_computed || is_given(&column.name))
     }
 }
 

@@ -50,6 +50,8 @@ const DEBEZIUM_NAMES: KeyNames = KeyNames {
 pub(super) enum Operation {
     Insert,
     Upsert,
+    /// MySQL's `REPLACE`, which deletes every row that has one of the new row's unique values.
+    Replace,
     Update,
     Delete,
     Truncate,

@@ -19,6 +19,7 @@ pub(super) enum Loss {
     CutFraction,
     RemovedNul,
     MergedKeys,
+    EvictedRow,
     NegativeUnsigned,
     TextAsBytes,
     PaddedBytes,
@@ -67,6 +68,11 @@ impl Loss {
                 "merged-keys",
                 "different keys share a row, because the key's collation treats them as equal",
                 format!("give the key a binary collation, {REPLAY_HINT}"),
+            ),
+            Loss::EvictedRow => (
+                "evicted-row",
+                "a row was deleted to free a unique value, assuming that a cascade had changed it in the source without an event",
+                format!("drop any unique index that the source lacks, and {RESNAPSHOT_HINT}"),
             ),
             Loss::NegativeUnsigned => (
                 "negative-unsigned",

@@ -35,18 +35,18 @@ use tokio::time::Instant;
 
 use self::change::Change;
 pub(crate) use self::config::Flavor;
-use self::config::{Operation, Settings};
+use self::config::{Operation, ReplicaMode, Settings};
 use self::conflicts::{Conflicts, EQUAL_KEYS, is_conflict, row_key};
 use self::event::{Event, Kind};
 use self::fit::ValueConverter;
 pub(crate) use self::keys::{confluent_keys, debezium_keys};
 use self::loss::Loss;
 use self::plan::{TableHistory, TransactionPlan, add_table_context};
-use self::replica::Replica;
+use self::replica::{Replica, misses_cascades};
 use self::structure::collation_advice;
 use self::truncates::{Truncates, may_be_merged};
 use crate::database::{Connection, Database, Drivers, config_error};
-use crate::dialect::TableId;
+use crate::dialect::{Dialect, TableId};
 
 pub(crate) struct JdbcSink {
     pub(crate) drivers: Drivers,
@@ -95,7 +95,9 @@ enum Attempt {
     /// Writes a deferred record.
     Retry,
     /// Deletes the rows of deferred records first, because they may hold each other's unique values.
-    Replace,
+    Reinsert,
+    /// Deletes the rows that hold the record's unique values.
+    Evict,
 }
 
 #[async_trait]
@@ -179,6 +181,16 @@ impl Task {
             self.tables.merging_keys.insert(id);
             return self.write(connection, std::slice::from_ref(sunk), Attempt::First).await;
         }
+        let is_replica = settings.deletes && change.operation == Operation::Upsert && settings.replica_mode != ReplicaMode::Never;
+        if is_replica
+            && !has_equal_keys
+            && settings.dialect == Dialect::Mysql
+            && misses_cascades(connection, &id, &sunk.record, event.source).await?
+            && connection.describe(&id).await?.is_some_and(|table| change.has_all_columns(&table, settings))
+        {
+            self.context.record(&Loss::EvictedRow.discrepancy(&id, None, settings), &sunk.origin);
+            return self.write(connection, std::slice::from_ref(sunk), Attempt::Evict).await;
+        }
         let error = match has_equal_keys {
             true => ConnectError::failed(format!("{error}; {}", collation_advice(connection, &id, &change, settings.dialect).await?)),
             false => error,
@@ -206,7 +218,7 @@ impl Task {
         }
         for records in self.conflicts.due() {
             if records.len() > 1 && self.settings.deletes && self.settings.operation == Operation::Upsert {
-                self.transact(&records, Attempt::Replace).await.or_else(ignore_rejection)?;
+                self.transact(&records, Attempt::Reinsert).await.or_else(ignore_rejection)?;
             }
         }
         self.conflicts.finish_retries(began, self.settings.conflict_timeout, is_idle);
@@ -271,7 +283,9 @@ impl Task {
             if !conflicts.is_empty() && written_keys.insert(row_key(id, &change)) {
                 conflicts.complete(&row_key(id, &change), &mut change, &settings.placeholder);
             }
-            if attempt == Attempt::Replace {
+            if attempt == Attempt::Evict {
+                change.operation = Operation::Replace;
+            } else if attempt == Attempt::Reinsert {
                 if plan.can_replace(connection, id, &change).await? {
                     plan.add(connection, topic, id, &Change::from_record(sunk, &Event { kind: Kind::Delete, ..event }, settings)?).await?;
                 }

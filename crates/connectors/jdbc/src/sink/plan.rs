@@ -15,7 +15,7 @@ use super::run::ChangeRun;
 use super::structure::SchemaEvolver;
 use crate::database::Connection;
 use crate::dialect::{Dialect, TableId};
-use crate::driver::{Column, Table};
+use crate::driver::Table;
 
 /// What a task remembers about its tables between transactions.
 #[derive(Default)]
@@ -86,12 +86,7 @@ impl<'a> TransactionPlan<'a> {
     /// Returns whether deleting the change's row and inserting it again loses nothing.
     pub(super) async fn can_replace(&mut self, connection: &mut Connection, id: &TableId, change: &Change<'_>) -> Result<bool> {
         let Some(table) = describe(&mut self.tables, connection, id).await? else { return Ok(false) };
-        let placeholder = &self.settings.placeholder;
-        let is_given = |column: &Column| {
-            column.is_computed
-                || change.entries.iter().any(|it| it.name.eq_ignore_ascii_case(&column.name) && !placeholder.matches(&it.value))
-        };
-        let is_complete = change.is_from_cdc && table.columns.iter().all(is_given);
+        let is_complete = change.has_all_columns(table, self.settings);
         Ok(is_complete && !self.cascades(connection, id).await?)
     }
 

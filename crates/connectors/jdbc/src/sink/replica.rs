@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_connect_api::{ConnectError, Context, ErrorKind, Result};
+use ottla_connect_api::{ConnectError, Context, ErrorKind, Record, Result, Value};
 
 use super::config::{ReplicaMode, Settings};
 use super::truncates::{MAX_TABLES, has_cascade};
@@ -112,6 +112,17 @@ pub(super) fn switch_sql(dialect: Dialect, is_off: bool) -> &'static str {
         (_, true) => "SET foreign_key_checks = 0",
         (_, false) => "SET foreign_key_checks = 1",
     }
+}
+
+/// Returns whether a MySQL table may have rows that a cascade has changed in a MySQL source. The
+/// binlog lacks those changes, so no record will ever free the rows' unique values.
+pub(super) async fn misses_cascades(connection: &mut Connection, id: &TableId, record: &Record, source: Option<&Value>) -> Result<bool> {
+    let header = record.headers.iter().find(|header| header.key == "__debezium.context.connectorName").map(|header| &header.data.value);
+    let is_from_mysql =
+        matches!(source.and_then(|source| source.get("connector")).or(header).and_then(Value::as_str), Some("mysql" | "mariadb"));
+    let created = connection.texts(&format!("SHOW CREATE TABLE {}", id.quoted(Dialect::Mysql)), 1).await?.concat();
+    Ok(is_from_mysql
+        && created.lines().any(|line| line.contains(" FOREIGN KEY ") && (line.contains(" CASCADE") || line.contains(" SET NULL"))))
 }
 
 async fn find_privilege(connection: &mut Connection, dialect: Dialect) -> Result<Privilege> {

@@ -106,7 +106,7 @@ impl StatementLayout<'_> {
     pub(super) fn batches(&self, operation: Operation, rows: Vec<Row>, batch_rows: usize) -> Vec<Statement> {
         let is_delete = operation == Operation::Delete;
         let most = (MAX_PARAMETERS / self.targets.len()).clamp(1, if is_delete { batch_rows.min(MAX_DELETES) } else { batch_rows });
-        let statement = |rows| if is_delete { self.delete(rows) } else { self.insert(rows, operation == Operation::Upsert) };
+        let statement = |rows| if is_delete { self.delete(rows) } else { self.insert(rows, operation) };
         // PostgreSQL rejects an upsert that contains the same key twice.
         let needs_distinct = self.dialect == Dialect::Postgres && operation == Operation::Upsert;
         let (mut statements, mut batch, mut keys, mut size_bytes) = (Vec::new(), Vec::new(), HashSet::new(), 0);
@@ -152,13 +152,14 @@ impl StatementLayout<'_> {
         Statement { sql: sql.text, parameters: rows.into_iter().flatten().collect() }
     }
 
-    fn insert(&self, rows: Vec<Row>, is_upsert: bool) -> Statement {
+    fn insert(&self, rows: Vec<Row>, operation: Operation) -> Statement {
+        let verb = if operation == Operation::Replace { "REPLACE" } else { "INSERT" };
         let names: Vec<String> = self.targets.iter().filter(|it| it.is_inserted()).map(|it| self.name(it)).collect();
         let overriding = if self.targets.iter().any(|it| it.column.is_identity) { " OVERRIDING SYSTEM VALUE" } else { "" };
-        let mut sql = self.sql(format!("INSERT INTO {} ({}){overriding} VALUES (", self.table.quoted(self.dialect), names.join(",")));
+        let mut sql = self.sql(format!("{verb} INTO {} ({}){overriding} VALUES (", self.table.quoted(self.dialect), names.join(",")));
         sql.each(0..rows.len(), "),(", |sql, _| sql.each(&names, ",", |sql, _| sql.parameter()));
         sql.add(")");
-        if is_upsert {
+        if operation == Operation::Upsert {
             sql.add(&self.on_conflict());
         }
         let inserted = |row: Row| row.into_iter().zip(&self.targets).filter(|(_, it)| it.is_inserted()).map(|(cell, _)| cell);

@@ -86,13 +86,13 @@ impl SchemaEvolver<'_> {
                     Err(error) => message += &format!(", and widening it failed: {error}"),
                 }
             }
-            message += &format!("; run: {sql}");
+            message += &format!("; run: {sql}; then restart the task");
         } else if can_alter
             && change.is_captured
             && let Some(ty) = other_type(entry, &column, is_key, dialect)
         {
             let sql = alter_sql(self.connection, self.id, &column.name, Alteration::Convert(&ty), dialect).await?;
-            message += &format!("; if its type has changed in the source, run: {sql}");
+            message += &format!("; if its type has changed in the source, run: {sql}; then restart the task");
         }
         if misfit.is_adjustable() && !is_key && !self.settings.adjusts_values {
             message += "; to accept the loss, set inexact.value.handling.mode=adjust";
