@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ottla::connect::{ConnectError, Rejection};
+use ottla::connect::{ConnectError, PutProgress, Rejection};
 use serde_json::json;
 use test_support::wait::eventually;
 
@@ -109,6 +109,21 @@ fn a_task_that_fails_commits_its_earlier_puts_only_if_it_has_kept_them() {
     stage.ask("POST", "/tasks/0/restart", None);
     wait_for_commit(&stage, 1);
     assert_eq!(stage.script().written, ["a", "a"]);
+}
+
+#[test]
+fn a_failed_put_is_committed_up_to_its_first_unwritten_record() {
+    for error in [ConnectError::failed("down"), ConnectError::retriable("away")] {
+        let (stage, mut error) = (Harness::new(&[]), Some(error));
+        let rejections = [1, 3].map(|index| Rejection { index, error: ConnectError::data("no room") });
+        stage.script().progress = Some(PutProgress::new(vec![true, true, false, true], rejections.into()));
+        stage.script().judge = Some(Box::new(move |_| error.take().map_or(Ok(Vec::new()), Err)));
+        stage.broker.produce("in", &["a", "bad", "b", "c"]);
+        stage.create(json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}));
+        wait_for_commit(&stage, 4);
+        assert_eq!(stage.script().written, ["b", "c"]);
+        assert_eq!(stage.broker.tool(&["get-offsets", "--topic", "dead"]), "dead:0:1\n");
+    }
 }
 
 #[test]
@@ -248,6 +263,21 @@ fn a_secret_appears_in_neither_a_trace_nor_a_tasks_config() {
     assert_eq!(stage.trace(), format!("org.apache.kafka.connect.errors.ConnectException: {reference} is wrong"));
     let config = &stage.ask("GET", "/tasks", None)[0]["config"];
     assert_eq!((&config["pin"], &config["task.class"]), (&json!(reference), &json!("test.SinkTask")));
+}
+
+#[test]
+fn a_task_with_rejected_credentials_restarts_when_its_secret_changes() {
+    let stage = Harness::new(&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")]);
+    std::fs::write(stage.dir.path().join("pin"), "old").expect("written");
+    stage.script().judge = Some(Box::new(|_| Err(ConnectError::failed("denied").permanent().context("login"))));
+    stage.broker.produce("in", &["a"]);
+    stage.create(json!({"topics": "in", "pin": format!("${{d:{}:pin}}", stage.dir.path().display())}));
+    assert!(stage.trace().contains("it does not restart by itself"));
+    stage.broker.produce("in", &["b"]);
+    assert_eq!(stage.script().starts, 1);
+    stage.script().judge = None;
+    std::fs::write(stage.dir.path().join("pin"), "new").expect("written");
+    wait_for_commit(&stage, 2);
 }
 
 #[test]

@@ -2,12 +2,16 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::UpdateVersion;
 
 use crate::error::Result;
+
+/// A write that is still invisible after this time counts as lost.
+pub(crate) const MAX_LAG: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
@@ -33,7 +37,20 @@ pub enum Condition {
     Unchanged(Version),
 }
 
+impl Version {
+    pub(crate) fn with_unquoted_etag(mut self) -> Version {
+        if let Tag::OfServer(UpdateVersion { e_tag: Some(etag), .. }) = &mut self.0 {
+            *etag = etag.trim_start_matches("W/").replace('"', "");
+        }
+        self
+    }
+}
+
 impl Condition {
+    pub(crate) fn with_unquoted_etag(self) -> Condition {
+        if let Condition::Unchanged(version) = self { Condition::Unchanged(version.with_unquoted_etag()) } else { Condition::Absent }
+    }
+
     /// Evaluates the condition, for stores that use an object's content as its version.
     pub(crate) fn holds(&self, current: Option<&Bytes>) -> bool {
         match self {

@@ -5,7 +5,7 @@ pub use crate::aws::profiles::parse_aws_profiles;
 pub use crate::aws::provider::ServerCredentials;
 pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
-pub use crate::aws::source::AwsSource;
+pub use crate::aws::source::{AwsSource, Role as AwsRole};
 pub use crate::aws::sts::{sts_url, xml_text};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
@@ -33,6 +33,11 @@ pub mod http_client {
     pub use crate::http::connector::ProxyMode;
     pub use crate::http::error::{HttpError, HttpErrorKind};
     pub use crate::http::proxy::{Proxy, Socks};
+
+    /// Parses the date of a header such as `Retry-After`.
+    pub fn parse_date(text: &str) -> Option<std::time::SystemTime> {
+        jiff::fmt::rfc2822::parse(text).ok().map(|date| date.timestamp().into())
+    }
 }
 
 /// Returns the CAs that have a CRL, if the listener verifies clients with `ssl.crl.partial=true`.

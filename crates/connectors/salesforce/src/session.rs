@@ -135,7 +135,7 @@ impl Session {
         let detail = format!("{} {}", text("error"), text("error_description"));
         match reply.status.as_u16() {
             200 => {}
-            400 | 401 => return Err(ConnectError::config(format!("{}; check {CREDENTIALS_HINT}", reply.describe(&detail)))),
+            400 | 401 => return Err(ConnectError::config(format!("{}; check {CREDENTIALS_HINT}", reply.describe(&detail))).permanent()),
             _ => return Err(reply.error(&detail, CREDENTIALS_HINT)),
         }
         let is_safe = |org: &String| org.starts_with("https://") || self.login_url.starts_with("http://");
@@ -161,7 +161,6 @@ pub(crate) fn response_error(reply: &Reply) -> ConnectError {
     // Keep only the last line, because the earlier lines echo the query.
     let detail = format!("{code} {}", json[0]["message"].as_str().unwrap_or_default().lines().last().unwrap_or_default());
     match code.as_str() {
-        "QUERY_TIMEOUT" => ConnectError::retriable(reply.describe(&detail)),
         "NOT_FOUND" => {
             ConnectError::failed(reply.describe(&detail) + "; check salesforce.object, salesforce.version and the user's rights")
         }

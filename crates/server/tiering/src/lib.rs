@@ -11,9 +11,11 @@ mod limits;
 mod lists;
 mod log_starts;
 mod marker_searches;
+mod metadata_retention;
 mod ownership;
 mod replica;
 mod status;
+mod switch_off;
 mod tier;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,6 +69,7 @@ pub struct Tiering {
     replicas: Arc<Replicas>,
     metadata_topic: InternalTopics,
     ownership: Ownership,
+    start_queue: log_starts::StartQueue,
     limits: Limits,
     warnings: Warnings,
     tiered: Mutex<BTreeMap<TopicPartition, (Arc<Replica>, AbortHandle)>>,
@@ -119,6 +122,7 @@ impl Tiering {
             controller: parts.controller,
             metadata: parts.metadata,
             replicas: parts.replicas,
+            start_queue: Default::default(),
             limits: Limits::default(),
             warnings: Warnings::default(),
             tiered: Mutex::default(),
@@ -142,6 +146,7 @@ impl Tiering {
     pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(lists::follow_metadata_topic(Arc::clone(&self))));
+        tasks.spawn(boxed(metadata_retention::run(Arc::clone(&self))));
         tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
         tasks.spawn(boxed(clone_detection::track_broker_locations(Arc::clone(&self))));
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));

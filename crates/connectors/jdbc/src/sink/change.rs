@@ -13,6 +13,7 @@ use ottla_data::java_text::exact_text;
 
 use super::config::{Flavor, Operation, PkMode, Settings};
 use super::event::{Event, Kind};
+use crate::driver::Table;
 
 /// The schema parameter in which `column.propagate.source.type` keeps the original name.
 const COLUMN_NAME: &str = "__debezium.source.column.name";
@@ -37,6 +38,8 @@ pub(super) struct Change<'a> {
     pub(super) entries: Vec<Entry<'a>>,
     pub(super) key_count: usize,
     pub(super) is_captured: bool,
+    /// Also true for CDC rows that only their headers identify, such as those without a schema.
+    pub(super) is_from_cdc: bool,
     /// Whether the row is a whole document, so that columns without a field must be cleared.
     pub(super) is_whole: bool,
     /// Whether the document's own `id` field is shadowed by the key's `id` column.
@@ -47,8 +50,18 @@ pub(super) struct Change<'a> {
 impl<'a> Change<'a> {
     pub(super) fn from_record(sunk: &'a SinkRecord, event: &Event<'a>, settings: &'a Settings) -> Result<Change<'a>> {
         let is_whole = sunk.record.headers.iter().any(|header| header.key == WHOLE_DOCUMENT);
+        let is_from_cdc = event.is_captured || sunk.record.headers.iter().any(|header| header.key.starts_with("__debezium."));
         let change = |operation, entries, key_count| {
-            Ok(Change { operation, entries, key_count, is_captured: event.is_captured, is_whole, hides_id: false, origin: &sunk.origin })
+            Ok(Change {
+                operation,
+                entries,
+                key_count,
+                is_captured: event.is_captured,
+                is_from_cdc,
+                is_whole,
+                hides_id: false,
+                origin: &sunk.origin,
+            })
         };
         if event.kind == Kind::Truncate {
             return change(Operation::Truncate, Vec::new(), 0);
@@ -91,6 +104,13 @@ impl<'a> Change<'a> {
             return Err(row.shape_error(&format!("the value has no field to write; check {}", settings.words.field_list)));
         }
         Ok(Change { hides_id, ..change(settings.operation, entries, key_count)? })
+    }
+
+    /// Returns whether this is a CDC row with a value for every column that can be written.
+    pub(super) fn has_all_columns(&self, table: &Table, settings: &Settings) -> bool {
+        let is_given =
+            |name: &str| self.entries.iter().any(|it| it.name.eq_ignore_ascii_case(name) && !settings.placeholder.matches(&it.value));
+        self.is_from_cdc && table.columns.iter().all(|column| column.is_computed || is_given(&column.name))
     }
 }
 

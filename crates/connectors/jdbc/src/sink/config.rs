@@ -50,6 +50,8 @@ const DEBEZIUM_NAMES: KeyNames = KeyNames {
 pub(super) enum Operation {
     Insert,
     Upsert,
+    /// MySQL's `REPLACE`, which deletes every row that has one of the new row's unique values.
+    Replace,
     Update,
     Delete,
     Truncate,
@@ -62,6 +64,13 @@ pub(super) enum PkMode {
     RecordKey,
     RecordValue,
     RecordHeader,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReplicaMode {
+    Auto,
+    Always,
+    Never,
 }
 
 pub(super) struct FieldFilter {
@@ -124,6 +133,10 @@ pub(super) struct Settings {
     pub(super) naming: Naming,
     pub(super) placeholder: Placeholder,
     pub(super) encoding: Option<Encoding>,
+    pub(super) replica_mode: ReplicaMode,
+    pub(super) has_several_topics: bool,
+    pub(super) conflict_timeout: Duration,
+    pub(super) adjusts_values: bool,
 }
 
 pub(super) fn read(drivers: Drivers, config: &Config, original: Flavor) -> Result<(Database, Settings), ConfigProblem> {
@@ -182,6 +195,10 @@ impl Settings {
             naming: Naming::new(config.string("table.name.format"), rule, dialect, quotes),
             placeholder: Placeholder::new(config),
             encoding: Encoding::from_config(config),
+            replica_mode: replica_mode(config),
+            has_several_topics: has_several_topics(config),
+            conflict_timeout: config.millis("unique.conflict.timeout.ms"),
+            adjusts_values: config.string("inexact.value.handling.mode") == "adjust",
         })
     }
 
@@ -214,8 +231,24 @@ impl Settings {
             naming: Naming::new(format, Rule::Debezium { keeps_dots }, dialect, config.boolean("quote.identifiers")),
             placeholder: Placeholder::new(config),
             encoding: Encoding::from_config(config),
+            replica_mode: replica_mode(config),
+            has_several_topics: has_several_topics(config),
+            conflict_timeout: config.millis("unique.conflict.timeout.ms"),
+            adjusts_values: config.string("inexact.value.handling.mode") == "adjust",
         })
     }
+}
+
+fn replica_mode(config: &Config) -> ReplicaMode {
+    match config.string("replica.mode") {
+        "always" => ReplicaMode::Always,
+        "never" => ReplicaMode::Never,
+        _ => ReplicaMode::Auto,
+    }
+}
+
+fn has_several_topics(config: &Config) -> bool {
+    config.originals().get("topics").is_none_or(|list| list.trim().is_empty() || list.contains(','))
 }
 
 /// Returns how a row is written, where its key comes from, and the key's fields.

@@ -11,17 +11,16 @@ use ottla_data_plane::context::Broker;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
-use ottla_server_common::tasks::spawn_blocking;
+use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{self, ReplicaOffsets, is_tiering_metadata_topic};
-use ottla_tiered_storage::backup::{Store, logs};
 use ottla_tiered_storage::{RemoteStorage, marker};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::rounds::{BackupLoop, is_compacted, position};
+use super::pending_uploads::{POLL_INTERVAL, PendingUpload, wait_for_uploads};
+use super::rounds::{BackupLoop, position};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OWNER_CHECK_ATTEMPTS: u32 = 8;
 /// The number of logs backed up concurrently. High, because no clients are left to slow down.
 const MAX_CONCURRENT_LOGS: usize = 16;
@@ -60,7 +59,11 @@ impl ShutdownBackup {
             return None;
         }
         let mut waiting = Vec::new();
-        if timeout_at(begun + limit / 2, wait_for_uploads(&rounds, &mut waiting)).await.is_err()
+        let uploads = async {
+            waiting = rounds.map_logs(|_, partition, log| early_upload(partition, log)).await;
+            wait_for_uploads(&mut waiting).await;
+        };
+        if timeout_at(begun + limit / 2, uploads).await.is_err()
             && let Some(first) = waiting.first()
         {
             let (name, others) = (first.partition.topic_partition(), waiting.len() - 1);
@@ -84,7 +87,9 @@ impl ShutdownBackup {
         if owner.as_ref() != Some(&self.rounds.broker.cluster_id) {
             return Err("the bucket no longer belongs to this cluster".to_owned());
         }
-        let (ends, logs) = tokio::join!(self.store_metadata_and_positions(), self.store_logs());
+        self.rounds.load_tails().await?;
+        let due = self.extend_tails().await;
+        let (ends, logs) = tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
         let (now_ms, broker) = (ends?, &self.rounds.broker);
         logs?;
         cluster::write_shutdown_marker(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms)
@@ -92,8 +97,8 @@ impl ShutdownBackup {
             .map_err(|error| error.to_string())
     }
 
-    /// Backs up the cluster metadata and log positions, and returns the backup's timestamp.
-    async fn store_metadata_and_positions(&self) -> Result<i64, String> {
+    /// Backs up the cluster metadata and the checkpoint, and returns the backup's timestamp.
+    async fn store_metadata_and_checkpoint(&self) -> Result<i64, String> {
         let (rounds, broker) = (&self.rounds, &self.rounds.broker);
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
         // Records above the high watermark may be acknowledged too, and the next start commits them.
@@ -104,10 +109,9 @@ impl ShutdownBackup {
         let assigned =
             image.topics.iter().filter(|topic| !is_tiering_metadata_topic(&topic.name)).flat_map(|topic| topic.partitions.values());
         let is_whole = assigned.filter(|partition| partition.replicas.contains(&id)).count() == present.len();
-        let positions = rounds.positions_of(present, now_ms).save(&rounds.store, &broker.cluster_id, id, rounds.grace_ms());
-        let (metadata, positions) = tokio::join!(rounds.try_upload_metadata(), positions);
-        metadata?;
-        positions.map_err(|error| error.to_string())?;
+        let checkpoint = rounds.save_checkpoint(present, rounds.backups.tails.unflushed(), now_ms);
+        let (metadata, checkpoint) = tokio::join!(rounds.try_upload_metadata(), checkpoint);
+        metadata.and(checkpoint)?;
         if !is_whole {
             return Err("cannot determine the end offsets, because some logs are offline".to_owned());
         }
@@ -124,18 +128,29 @@ impl ShutdownBackup {
         (now.leader == id || was_last).then_some(now.leader_epoch)
     }
 
-    /// Backs up all logs, continuing after failures. Returns the first error.
-    async fn store_logs(&self) -> Result<(), String> {
-        let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
-        let mut due = self.rounds.map_logs(changed_log).await.into_iter();
+    /// Adds small changes to the checkpoint, and returns the logs that need objects of their own.
+    async fn extend_tails(&self) -> Vec<(Arc<Partition>, Arc<Log>)> {
+        let (tails, now_ms, mut due) = (&self.rounds.backups.tails, self.rounds.broker.clock.now_ms(), Vec::new());
+        for (partition, log) in self.rounds.map_logs(changed_log).await {
+            if !tails.extend(&log, partition.topic_id(), log.latest_epoch().unwrap_or(-1), now_ms).await {
+                due.push((partition, log));
+            }
+        }
+        due
+    }
+
+    /// Backs up these logs, continuing after failures. Returns the first error.
+    async fn store_logs(&self, due: Vec<(Arc<Partition>, Arc<Log>)>) -> Result<(), String> {
+        let (mut tasks, mut outcome, mut due) = (JoinSet::new(), Ok(()), due.into_iter());
         loop {
             while tasks.len() < MAX_CONCURRENT_LOGS
                 && let Some((partition, log)) = due.next()
             {
                 let Some(leader_epoch) = self.epoch_of(&partition) else { continue };
-                let (store, now_ms) = (self.rounds.store.clone(), self.rounds.broker.clock.now_ms());
+                let (rounds, now_ms) = (Arc::clone(&self.rounds), self.rounds.broker.clock.now_ms());
                 tasks.spawn(async move {
-                    let stored = logs::back_up(&store, &log, partition.topic_id(), leader_epoch, now_ms, &|| true).await;
+                    let stored =
+                        rounds.backups.tails.back_up(&rounds.store, &log, partition.topic_id(), leader_epoch, now_ms, &|| true).await;
                     stored.map_err(|error| format!("cannot back up {}: {error}", partition.topic_partition()))
                 });
             }
@@ -165,47 +180,11 @@ fn changed_log(rounds: &BackupLoop, partition: &Arc<Partition>, log: &Log) -> Op
     let name = partition.topic_partition();
     let stored = rounds.backups.stored_logs().get(&(partition.topic_id(), name.partition)).copied();
     let has_changed = stored.is_none() || stored != log.latest_epoch().map(|epoch| (epoch, log.last_stable_offset()));
-    let is_due = has_changed && is_compacted(&name.topic, log) && log.log_end_offset() > 0 && !rounds.is_withheld(&name.topic);
+    let is_due = has_changed && rounds.is_backed_up(log);
     partition.log().ok().filter(|_| is_due).map(|log| (Arc::clone(partition), log))
 }
 
-/// A tiered partition whose records below `end_offset` are not all in the bucket.
-#[derive(Clone)]
-struct PendingUpload {
-    partition: Arc<Partition>,
-    end_offset: i64,
-    is_rolled: bool,
-}
-
-impl PendingUpload {
-    /// Returns the pending upload. Only topics with `remote.upload.interval.ms` allow early rolls.
-    fn from_partition(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
-        let config = log.tier_config().filter(|it| it.upload_interval_ms >= 0 && !it.copy_disable)?;
-        let is_delayed = config.copy_lag_ms != 0 && config.copy_lag_bytes != 0;
-        (!is_delayed).then(|| PendingUpload { partition: Arc::clone(partition), end_offset: log.log_end_offset(), is_rolled: false })
-    }
-
-    /// Rolls the active segment once earlier ones are uploaded. Returns false when finished.
-    fn advance(&mut self) -> bool {
-        let Some(log) = self.partition.leader_log(-1).ok().filter(|_| !self.partition.is_stalled()) else { return false };
-        let is_uploaded = log.log_start_offset().max(log.highest_remote_offset().map_or(0, |offset| offset + 1)) >= self.end_offset;
-        self.is_rolled = self.is_rolled || is_uploaded || self.partition.roll_for_upload();
-        !is_uploaded
-    }
-}
-
-/// Waits until the led partitions' current records are uploaded. `waiting` holds those pending.
-async fn wait_for_uploads(rounds: &Arc<BackupLoop>, waiting: &mut Vec<PendingUpload>) {
-    *waiting = rounds.map_logs(|_, partition, log| PendingUpload::from_partition(partition, log)).await;
-    while !waiting.is_empty() {
-        let mut rest = waiting.clone();
-        let advanced = spawn_blocking(move || {
-            rest.retain_mut(PendingUpload::advance);
-            rest
-        });
-        *waiting = advanced.await.unwrap_or_default();
-        if !waiting.is_empty() {
-            sleep(POLL_INTERVAL).await;
-        }
-    }
+/// Only topics with `remote.upload.interval.ms` allow early rolls.
+fn early_upload(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
+    log.tier_config().filter(|it| it.upload_interval_ms >= 0).and_then(|_| PendingUpload::from_partition(partition, log))
 }

@@ -28,7 +28,7 @@ const REPORTER_RULES: &[Rule] = &[
     (
         "reporter.result.topic.partitions reporter.result.topic.key.* reporter.result.topic.value.* reporter.error.topic.partitions \
          reporter.error.topic.key.* reporter.error.topic.value.* reporter.admin.* reporter.producer.* report.errors.as",
-        NoEffect("no topic of responses is written"),
+        NoEffect("only sinks report responses, as text without a key, and with the worker's clients"),
     ),
     ("curl.logging", NoEffect("requests hold secrets, and are never logged")),
 ];
@@ -60,7 +60,7 @@ const S3: &[Rule] = &[
         JAVA_TUNING,
     ),
     ("schema.generator.class hive.*", NoEffect("only the connector for HDFS writes to Hive")),
-    ("schema.compatibility", Ignored("records are not projected to another schema, so a new schema begins new objects")),
+    ("schema.compatibility", Ignored("only BACKWARD and FULL project records, so a new schema begins new objects")),
     ("s3.object.tagging", Ignored("objects get no tags")),
     ("report.null.values.to.dlq=false", Ignored("a record without a value that is ignored gets no dead letter")),
     ("s3.sse.customer.key", Unsupported("objects would not be encrypted with it. Use s3.ssea.name=aws:kms and s3.sse.kms.key.id instead")),

@@ -5,29 +5,56 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_cli::time;
+use ottla_tiered_storage::backup::Store;
+use ottla_tiered_storage::backup::partition::RestoredPartition;
+use ottla_tiered_storage::backup::topic::find_compacted;
 use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
+use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, SharedSort};
 
-use crate::console_consumer::options::ConsumerArgs;
+use crate::console_consumer::options::{ConsumerArgs, StartPosition};
 use crate::console_consumer::partitions::{PartitionChoice, PartitionFinder, Source};
 use crate::remote_options::{no_segments_error, to_user_error};
 
-pub(super) async fn load_partition_histories(
+/// `--tail` reads this many extra manifests, because some offsets are markers or aborted records.
+const EXTRA_TAIL_SEGMENTS: usize = 8;
+
+pub(super) struct FoundPartition {
+    pub(super) history: History,
+    /// All segments of the partition, if the history has only the last ones.
+    pub(super) unread: Option<Vec<ListedSegment>>,
+}
+
+/// Returns the tiered partitions, and the backups of the compacted ones. Adds omissions to `holes`.
+pub(super) async fn load_partitions(
     session: &mut Session,
     request: &ConsumerArgs,
     storage: &RemoteStorage,
-) -> anyhow::Result<Vec<History>> {
+    holes: &mut usize,
+) -> anyhow::Result<(Vec<FoundPartition>, Vec<RestoredPartition>)> {
     let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
         Source::Include(pattern) => vec![(None, format!("a topic that matches '{pattern}'"))],
     };
-    let mut chosen = Vec::new();
+    let (mut chosen, mut backups) = (Vec::new(), Vec::<RestoredPartition>::new());
     for (topic, name) in searches {
         let mut listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(to_user_error)?;
         listed.retain(|segment| finder.matches(&segment.topic) && request.topic_id.is_none_or(|id| id == segment.topic_id));
-        if !listed.iter().any(|segment| segment.is_whole) {
+        let tiered: BTreeSet<&str> = listed.iter().filter(|segment| segment.is_whole).map(|segment| segment.topic.as_str()).collect_set();
+        let count_before = backups.len();
+        if topic.is_none() || tiered.is_empty() {
+            let is_wanted = |name: &str, id: Uuid| {
+                let is_named = topic.map_or_else(|| finder.matches(name) && !topic_name::is_internal(name), |topic| topic == name);
+                is_named && !tiered.contains(name) && request.topic_id.is_none_or(|wanted| wanted == id)
+            };
+            match session.with_progress("Reading the backup", find_compacted(&Store::new(storage.clone()), &is_wanted)).await {
+                Err(error) if !tiered.is_empty() => session.warn(format_args!("compacted topics are left out: {error}")),
+                found => backups.extend(found?),
+            }
+        }
+        if tiered.is_empty() && backups.len() == count_before {
             let id = request.topic_id.map(|id| format!(" with the id {id}")).unwrap_or_default();
             return Err(no_segments_error(storage, &format!(" of {name}{id}")));
         }
@@ -36,10 +63,86 @@ pub(super) async fn load_partition_histories(
             chosen.extend(choose_partitions(session, &request.partitions, of_topic));
         }
     }
-    if chosen.is_empty() {
+    if let PartitionChoice::Listed(ranges) = &request.partitions {
+        backups.retain(|backup| ranges.iter().any(|range| range.contains(&backup.partition)));
+    }
+    if chosen.is_empty() && backups.is_empty() {
         return Err(no_segments_error(storage, " of these partitions"));
     }
-    let histories = session.with_progress("Reading the manifests", storage.histories(&chosen)).await.map_err(to_user_error)?;
+    // A lagging replica of a bucket can have the newest manifests without their other objects.
+    for all in std::mem::take(&mut chosen).chunk_by(is_same_partition) {
+        let (complete, lagging) = all.split_at(all.iter().rposition(|it| it.missing_objects == 0).map_or(0, |last| last + 1));
+        chosen.extend_from_slice(complete);
+        if let Some(ListedSegment { topic, partition, start_offset, .. }) = lagging.first()
+            && request.end_offset.is_none_or(|end| end > *start_offset)
+        {
+            session.warn(format_args!("the segments of {topic}-{partition} from offset {start_offset} on lack objects, and are left out"));
+            *holes += 1;
+        }
+    }
+    let mut found = match request.start {
+        StartPosition::Tail(count) if request.end_offset.is_none() && request.to.is_none() => {
+            load_tails(session, storage, &chosen, count).await?
+        }
+        _ => Vec::new(),
+    };
+    let loaded: BTreeSet<(Uuid, i32)> = found.iter().map(|it| (it.history.topic_id, it.history.partition)).collect_set();
+    chosen.retain(|segment| !loaded.contains(&(segment.topic_id, segment.partition)));
+    found.extend(load_histories(session, storage, &chosen).await?.into_iter().map(|history| FoundPartition { history, unread: None }));
+    found.shared_sort_by_cached_key(|it| (it.history.topic.clone(), it.history.partition));
+    Ok((found, backups))
+}
+
+fn is_same_partition(one: &ListedSegment, other: &ListedSegment) -> bool {
+    (one.topic_id, one.partition) == (other.topic_id, other.partition)
+}
+
+/// Loads only the end of each long partition. Omits those whose end has a gap or has been replaced.
+async fn load_tails(
+    session: &mut Session,
+    storage: &RemoteStorage,
+    listed: &[ListedSegment],
+    count: i64,
+) -> anyhow::Result<Vec<FoundPartition>> {
+    let (mut sample, mut partitions) = (Vec::new(), BTreeMap::new());
+    for all in listed.chunk_by(is_same_partition) {
+        let last = &all[all.len() - 1];
+        let first =
+            all.partition_point(|it| it.start_offset <= last.start_offset.saturating_sub(count)).saturating_sub(EXTRA_TAIL_SEGMENTS);
+        if first == 0 {
+            continue;
+        }
+        // A new leader's segment can start before those that it replaces. It is then newer than
+        // they are. In a copy, which has other times, it is usually larger or shares a start offset.
+        let mut largest = 0;
+        for (n, segment) in all.iter().enumerate().rev() {
+            let shares_start =
+                [n.wrapping_sub(1), n + 1].iter().any(|&at| all.get(at).is_some_and(|it| it.start_offset == segment.start_offset));
+            if n >= first || shares_start || segment.stored_bytes > largest || segment.modified_ms > last.modified_ms {
+                sample.push(segment.clone());
+            }
+            largest = largest.max(segment.stored_bytes);
+        }
+        partitions.insert((last.topic_id, last.partition), (all, all[first].start_offset));
+    }
+    let tails = load_histories(session, storage, &sample).await?.into_iter().filter_map(|mut history| {
+        let &(all, start) = partitions.get(&(history.topic_id, history.partition))?;
+        history.segments.retain(|segment| segment.end_offset >= start);
+        let is_usable = history.end_offset() > all.last()?.start_offset && history.holes().is_empty();
+        is_usable.then(|| FoundPartition { history, unread: Some(all.to_vec()) })
+    });
+    Ok(tails.collect())
+}
+
+pub(super) async fn load_histories(
+    session: &mut Session,
+    storage: &RemoteStorage,
+    listed: &[ListedSegment],
+) -> anyhow::Result<Vec<History>> {
+    if listed.is_empty() {
+        return Ok(Vec::new());
+    }
+    let histories = session.with_progress("Reading the manifests", storage.histories(listed)).await.map_err(to_user_error)?;
     session.with_progress("Reading the log starts", storage.without_deleted_records(histories)).await.map_err(to_user_error)
 }
 
