@@ -4,6 +4,7 @@ package demo;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import org.apache.kafka.common.config.Config;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.config.ConfigDef.Importance;
 import org.apache.kafka.common.config.ConfigDef.Type;
@@ -28,6 +29,11 @@ public class Numbers extends SourceConnector {
             .define("topic", Type.STRING, Importance.HIGH, "")
             .define("count", Type.INT, Importance.HIGH, "")
             .define("pin", Type.PASSWORD, Importance.HIGH, "");
+    }
+
+    /** Omits a key, as Debezium does. Java's worker then answers an invalid config with status 500. */
+    public Config validate(Map<String, String> given) {
+        return new Config(super.validate(given).configValues().stream().filter(it -> !it.name().equals("topic")).toList());
     }
 
     public List<Map<String, String>> taskConfigs(int most) {

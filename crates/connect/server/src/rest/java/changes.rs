@@ -60,7 +60,6 @@ impl HybridRequest<'_> {
         let path = format!("/connector-plugins/{}/config/validate", encode_segment(class));
         let (status, mut infos) = self.java.send(&Method::PUT, &path, &json!(config)).await?;
         if !status.is_success() {
-            self.reject_missing_class(config).await?;
             self.sanitize(config, &mut infos).await?;
             return Ok(vec![format!("Java's worker cannot validate the config: {}", infos["message"].as_str().unwrap_or_default())]);
         }
@@ -74,8 +73,8 @@ impl HybridRequest<'_> {
         if refusals.is_empty() { Ok(()) } else { Err(RestError::bad_request(refusals.join(" "))) }
     }
 
-    /// Names a class that Java's worker lacks. It reports a missing converter only as a null.
-    pub(super) async fn reject_missing_class(&self, config: &Properties) -> Result<()> {
+    /// Names a class that Java's worker lacks. For Debezium, it only reports a null pointer.
+    async fn reject_missing_class(&self, config: &Properties) -> Result<()> {
         for key in plugin_class_keys(self.plugins, config) {
             if let Some(class) = config.get(&key).filter(|class| !class.trim().is_empty() && !class.contains("${"))
                 && !self.java.has_plugin(class).await?
@@ -255,9 +254,6 @@ impl HybridRequest<'_> {
         reject_masked_values(&config)?;
         self.keep_out_of_log(&config).await?;
         let (status, mut infos) = self.java.send(&Method::PUT, &self.path(), &json!(config)).await?;
-        if status.is_server_error() {
-            self.reject_missing_class(&config).await?;
-        }
         self.sanitize_validation(&config, &mut infos).await?;
         Ok(Some(response(status, &infos)))
     }

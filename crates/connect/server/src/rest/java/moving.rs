@@ -235,10 +235,7 @@ impl ConnectorMove<'_> {
             return Ok(vec![format!("Java's worker lacks the class {class}; add its jar to plugin.path.")]);
         }
         let path = format!("/connector-plugins/{}/config/validate", encode_segment(class));
-        let infos = match self.call_java(Method::PUT, &path, &json!(self.config)).await {
-            Ok(infos) => infos,
-            Err(error) => return self.both.reject_missing_class(&self.config).await.and(Err(error)),
-        };
+        let infos = self.call_java(Method::PUT, &path, &json!(self.config)).await?;
         let errors = infos["configs"].as_array().into_iter().flatten().filter_map(|key| key["value"]["errors"].as_array()).flatten();
         Ok(errors.filter_map(Value::as_str).map(str::to_owned).collect())
     }
