@@ -141,7 +141,7 @@ impl BatchDestination for Endpoint {
         let listed = self.settings.retried_statuses.as_ref();
         let is_retried = listed.map_or(is_transient(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
         let mut failure = SendError { is_retried, retry_after: reply.retry_after(), ..self.error(&reply).into() };
-        if failure.cause == Cause::Server && !matches!(status, ..=401 | 407 | 408 | 429 | 503..) {
+        if failure.cause == Cause::Server && !matches!(status, 0..=401 | 407 | 408 | 429 | 503..) {
             failure.cause = Cause::Unknown;
         }
         Err(failure)
