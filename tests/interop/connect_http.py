@@ -145,6 +145,18 @@ def server_errors(rig):
     server.stop()
 
 
+def partial_recovery(rig):
+    """After an outage, one of two backends stays down. No record is skipped."""
+    values = [str(number) for number in range(6)]
+    rig.produce("half", [(None, value) for value in values])
+    is_down = iter([True] * 7 + [False, True] * 20)
+    with receiver(lambda _: next(is_down) and Response(502)) as (server, got):
+        keys = {"max.retries": "1"}
+        rig.worker.run("half", config("half", server.url, keys, dead_letters("half")))
+        rig.expect_committed("half", len(values))
+        assert sorted(bodies(got)()) == values, bodies(got)()
+
+
 def slow_server(rig):
     """The records of one poll take longer than the group waits for a member."""
     values = [str(number) for number in range(40)]
@@ -323,6 +335,7 @@ def connect_http(suite: Suite) -> None:
         bad_records,
         restarts,
         server_errors,
+        partial_recovery,
         slow_server,
         slow_server_and_a_strict_worker,
         logins,

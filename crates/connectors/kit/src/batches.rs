@@ -101,7 +101,7 @@ struct State {
     reduced_size: Option<usize>,
     /// The records that have failed for an unknown cause.
     suspects: Vec<Origin>,
-    /// Whether a request has succeeded since then, so that a suspect that fails again is bad.
+    /// Whether a request has succeeded since then, so that a suspect that keeps failing is bad.
     is_server_up: bool,
     has_succeeded: bool,
     /// The records that the server has accepted ahead of a suspect.
@@ -189,7 +189,8 @@ impl BatchTask {
     async fn handle_failure(&mut self, failure: SendError, count: usize, rest: &[SinkRecord]) -> Result<Option<ConnectError>> {
         let (SendError { error, cause, is_retried, retry_after }, state) = (failure, &mut self.state);
         let is_suspect = state.suspects.contains(&rest[0].origin);
-        let was_retried = cause != Cause::Server && (is_suspect || (count > 1 && !state.halves.is_empty()));
+        // A recovering server fails some good requests, so a suspect gets its retries once it is up.
+        let was_retried = cause != Cause::Server && ((is_suspect && !state.is_server_up) || (count > 1 && !state.halves.is_empty()));
         if is_retried && !was_retried {
             state.progress.resume_after = state.retries.get_or_insert(self.settings.retries).next_pause(&error, retry_after, &self.context);
             if state.progress.resume_after.is_some() {
