@@ -236,6 +236,8 @@ def unique_values(rig: Rig) -> None:
     rig.produce("seats", [seat(5, 1), seat(6, 6)])
     assert rig.consume("seats-dead", 1)[0]["payload"]["after"]["id"] == 5
     rig.expect("SELECT * FROM seats ORDER BY id", [*rows, "6|6|"])
+    rig.produce("seats", [seat(7, 1)])
+    assert [it["payload"]["after"]["id"] for it in rig.consume("seats-dead", 2)] == [5, 7]
 
 
 def migrations(rig: Rig) -> None:

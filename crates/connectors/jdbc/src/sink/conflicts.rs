@@ -53,6 +53,8 @@ pub(super) struct Conflicts {
     /// The records that timed out. The worker redelivers them, so that they can be rejected.
     expired: BTreeMap<RowKey, Origin>,
     pub(super) needs_redelivery: bool,
+    /// A commit precedes the redelivery, which would otherwise reject earlier bad records again.
+    is_ready_to_redeliver: bool,
     next_retry: Option<Instant>,
 }
 
@@ -119,9 +121,11 @@ impl Conflicts {
     }
 
     pub(super) fn safe_offsets(&mut self, mut offsets: SinkOffsets) -> Result<SinkOffsets> {
-        if std::mem::take(&mut self.needs_redelivery) {
+        if std::mem::take(&mut self.is_ready_to_redeliver) {
+            self.needs_redelivery = false;
             return Err(ConnectError::retriable("a row still violates a unique index after unique.conflict.timeout.ms"));
         }
+        self.is_ready_to_redeliver = self.needs_redelivery;
         for (first, _) in self.rows.values().map(|row| &row.first) {
             if let Some(offset) = offsets.get_mut(&*first.partition) {
                 *offset = first.offset.min(*offset);
@@ -133,5 +137,16 @@ impl Conflicts {
 
     pub(super) fn forget(&mut self, partitions: &[TopicPartition]) {
         self.rows.retain(|_, row| !partitions.contains(&row.record.origin.partition));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_commit_precedes_a_redelivery() {
+        let mut conflicts = Conflicts { needs_redelivery: true, ..Conflicts::default() };
+        assert_eq!([(); 4].map(|()| conflicts.safe_offsets(SinkOffsets::new()).is_ok()), [true, false, true, true]);
     }
 }
