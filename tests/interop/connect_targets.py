@@ -170,7 +170,8 @@ def dumped_schema(rig: Rig) -> None:
         copy.follow_ledger()
     copy.expect_equal(*SHOP_TABLES)
     assert all(server.sql(f"SELECT id FROM {it} WHERE id < 99", copy.target) for it in SHOP_TABLES)
-    assert {it[2] for it in ledger(rig, copy.target)} <= {"evicted-row"}
+    # No row may be evicted from a table whose topic has several partitions.
+    assert ledger(rig, copy.target) <= {("orders", None, "evicted-row")}
     if rig.is_postgres:
         rig.worker.run("replay", copy.sink)
         wait_for(lambda: is_committed(rig, "replay", prefix), "the replay", 180, pause=0.3)

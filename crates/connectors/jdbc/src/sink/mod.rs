@@ -44,7 +44,7 @@ use self::loss::Loss;
 use self::plan::{TableHistory, TransactionPlan, add_table_context};
 use self::replica::{Replica, misses_cascades};
 use self::structure::collation_advice;
-use self::truncates::{Truncates, may_be_merged};
+use self::truncates::{Truncates, connect_admin, has_several_partitions, may_be_merged};
 use crate::database::{Connection, Database, Drivers, config_error};
 use crate::dialect::{Dialect, TableId};
 
@@ -187,6 +187,8 @@ impl Task {
             && settings.dialect == Dialect::Mysql
             && misses_cascades(connection, &id, &sunk.record, event.source).await?
             && connection.describe(&id).await?.is_some_and(|table| change.has_all_columns(&table, settings))
+            // Another partition's row may be the newer one, and no record would restore it.
+            && !has_several_partitions(&connect_admin(&self.context).await?, &sunk.origin.partition.topic).await?
         {
             self.context.record(&Loss::EvictedRow.discrepancy(&id, None, settings), &sunk.origin);
             return self.write(connection, std::slice::from_ref(sunk), Attempt::Evict).await;

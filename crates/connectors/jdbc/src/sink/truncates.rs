@@ -91,18 +91,13 @@ impl Truncates {
     ) -> Result<Option<Loss>> {
         let feed = event_source(origin, source);
         let topic = feed[0];
-        let unknown =
-            |error: &dyn Display| ConnectError::retriable(format!("cannot count the partitions of {topic} for its truncate: {error}"));
-        let config = ClientConfig::builder(ClientKind::Admin).file(context.admin.clone()).build().map_err(|error| unknown(&error))?;
-        let admin = Admin::connect(&config).await.map_err(|error| unknown(&error))?;
-        for described in admin.describe_topics(&[topic.to_owned()]).await.into_values() {
-            if described.map_err(|error| unknown(&error))?.partitions.len() > 1 {
-                return Ok(Some(Loss::TruncateInPartitions));
-            }
+        let admin = connect_admin(context).await?;
+        if has_several_partitions(&admin, topic).await? {
+            return Ok(Some(Loss::TruncateInPartitions));
         }
         let mut others = self.topics.clone();
         if let Some(pattern) = &self.pattern {
-            let all = admin.list_topics().await.map_err(|error| unknown(&error))?;
+            let all = admin.list_topics().await.map_err(metadata_error)?;
             others.extend(all.into_iter().map(|listed| listed.name).filter(|name| pattern.is_match(name).unwrap_or(true)));
         }
         others.retain(|other| other != topic);
@@ -146,6 +141,20 @@ impl Truncates {
         let is_alone = is_own_topic && !may_be_merged && (others.is_empty() || topics_name_tables);
         (!is_alone).then_some(Loss::TruncateOfUnknownSources)
     }
+}
+
+fn metadata_error(error: impl Display) -> ConnectError {
+    ConnectError::retriable(format!("cannot describe the sink's topics: {error}"))
+}
+
+pub(super) async fn connect_admin(context: &Context) -> Result<Admin> {
+    let config = ClientConfig::builder(ClientKind::Admin).file(context.admin.clone()).build().map_err(metadata_error)?;
+    Admin::connect(&config).await.map_err(metadata_error)
+}
+
+pub(super) async fn has_several_partitions(admin: &Admin, topic: &str) -> Result<bool> {
+    let described = admin.describe_topics(&[topic.to_owned()]).await.into_values().next();
+    Ok(described.transpose().map_err(metadata_error)?.is_some_and(|it| it.partitions.len() > 1))
 }
 
 /// Returns whether the source may route other tables to the truncate's topic. Java's Debezium sets
