@@ -129,16 +129,10 @@ async fn only_the_history_that_survived_an_unclean_election_is_read() {
 }
 
 #[tokio::test]
-async fn a_tail_reads_old_manifests_only_if_it_needs_them() {
+async fn a_tail_is_the_end_of_the_last_leaders_log() {
     let (log, segments) = (Partition::new(&format!("-{}", ".".repeat(39))), Vec::from_iter((0..40).map(|offset| offset..offset + 1)));
     let (dir, storage) = bucket(Layout::Aiven, &log, &segments).await;
     consume(&dir, "--tail 1 --key=-").prints("0-").says("the offsets 0 to 39");
-    let manifest = dir.path().join(&storage.bucket().list("t-").await.unwrap()[5].key);
-    let (intact, time) = (std::fs::read(&manifest).unwrap(), manifest.metadata().unwrap().modified().unwrap());
-    std::fs::File::create(&manifest).unwrap().set_modified(time).unwrap();
-    consume(&dir, "--tail 2").prints("38.39.").says("the offsets up to 39");
-    consume(&dir, "--tail 40").fails("rsm-manifest is damaged");
-    std::fs::write(&manifest, intact).unwrap();
     // A new leader's segment starts early. After an unclean election it also ends early.
     Partition::new(&format!("-{}/+", ".".repeat(39))).upload(&storage, 10..41).await;
     consume(&dir, "--tail 2").prints("39.40+");

@@ -28,7 +28,6 @@ use super::{close_output, report_outcome};
 use crate::remote_options::{RemoteOptions, to_user_error};
 use crate::to_print::PrintableRecord;
 use cursor::{Cursor, SegmentRun};
-use find::FoundPartition;
 
 impl From<RemoteError> for EndReason {
     fn from(error: RemoteError) -> EndReason {
@@ -78,28 +77,22 @@ async fn read(
     let storage = remote.open(session).await?;
     let (mut holes, mut lagging, mut newest) = (0, 0, Vec::new());
     let (tiered, backups) = find::load_partitions(session, request, &storage, &mut lagging).await?;
-    for FoundPartition { mut history, mut unread } in tiered {
+    for history in tiered {
         if printer.has_reached_limit() {
             break;
         }
-        let mut partition = Partition::new(request, &storage, &history).await?;
+        let partition = Partition::new(request, &storage, &history).await?;
         let wanted = partition.wanted(&history).await?;
         let covered = if let StartPosition::Tail(count) = request.start {
             let (count, mut last) = (count as usize, VecDeque::new());
-            let mut start = partition.extend_tail(printer, wanted.clone(), count, &mut last).await?;
-            if let Some(listed) = unread.take_if(|_| last.len() < count)
-                && let Some(whole) = find::load_histories(session, &storage, &listed).await?.pop()
-            {
-                (partition, history) = (Partition::new(request, &storage, &whole).await?, whole);
-                start = partition.extend_tail(printer, history.start_offset()..wanted.start, count, &mut last).await?;
-            }
+            let start = partition.extend_tail(printer, wanted.clone(), count, &mut last).await?;
             merge_tail(last, count, &mut newest);
             start..wanted.end
         } else {
             partition.print(session, printer, writer, wanted).await?
         };
         printer.progress.hide();
-        holes += partition.report(session, &history, &covered, unread.is_some());
+        holes += partition.report(session, &history, &covered);
     }
     for backup in &backups {
         if printer.has_reached_limit() {
@@ -262,13 +255,12 @@ impl<'a> Partition<'a> {
     }
 
     /// Reports the offsets in `covered` that were not read, and returns the number of gaps.
-    fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>, is_tail_only: bool) -> usize {
+    fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>) -> usize {
         let name = format!("{}-{}", history.topic, history.partition);
         let matters = |offsets: &Range<i64>| offsets.start.max(covered.start) < offsets.end.min(covered.end);
         let (start, end) = (history.start_offset(), history.end_offset());
         if covered.start < start || covered.start > end || (covered.end > end && !session.quiet()) {
-            let range = if is_tail_only { format!("up to {}", end - 1) } else { format!("{start} to {}", end - 1) };
-            session.warn(format_args!("the bucket has the offsets {range} of {name}"));
+            session.warn(format_args!("the bucket has the offsets {start} to {} of {name}", end - 1));
         }
         for withheld in self.runs.iter().map(|run| run.offsets.end..run.history.end_offset()).filter(matters) {
             session.warn(format_args!(

@@ -13,18 +13,9 @@ use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::{Collect, SharedSort};
 
-use crate::console_consumer::options::{ConsumerArgs, StartPosition};
+use crate::console_consumer::options::ConsumerArgs;
 use crate::console_consumer::partitions::{PartitionChoice, PartitionFinder, Source};
 use crate::remote_options::{no_segments_error, to_user_error};
-
-/// `--tail` reads this many extra manifests, because some offsets are markers or aborted records.
-const EXTRA_TAIL_SEGMENTS: usize = 8;
-
-pub(super) struct FoundPartition {
-    pub(super) history: History,
-    /// All segments of the partition, if the history has only the last ones.
-    pub(super) unread: Option<Vec<ListedSegment>>,
-}
 
 /// Returns the tiered partitions, and the backups of the compacted ones. Adds omissions to `holes`.
 pub(super) async fn load_partitions(
@@ -32,7 +23,7 @@ pub(super) async fn load_partitions(
     request: &ConsumerArgs,
     storage: &RemoteStorage,
     holes: &mut usize,
-) -> anyhow::Result<(Vec<FoundPartition>, Vec<RestoredPartition>)> {
+) -> anyhow::Result<(Vec<History>, Vec<RestoredPartition>)> {
     let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
@@ -80,65 +71,17 @@ pub(super) async fn load_partitions(
             *holes += 1;
         }
     }
-    let mut found = match request.start {
-        StartPosition::Tail(count) if request.end_offset.is_none() && request.to.is_none() => {
-            load_tails(session, storage, &chosen, count).await?
-        }
-        _ => Vec::new(),
-    };
-    let loaded: BTreeSet<(Uuid, i32)> = found.iter().map(|it| (it.history.topic_id, it.history.partition)).collect_set();
-    chosen.retain(|segment| !loaded.contains(&(segment.topic_id, segment.partition)));
-    found.extend(load_histories(session, storage, &chosen).await?.into_iter().map(|history| FoundPartition { history, unread: None }));
-    found.shared_sort_by_cached_key(|it| (it.history.topic.clone(), it.history.partition));
-    Ok((found, backups))
+    // Even `--tail` needs every manifest, because only their leader epochs show which segments are last.
+    let mut histories = load_histories(session, storage, &chosen).await?;
+    histories.shared_sort_by_cached_key(|history| (history.topic.clone(), history.partition));
+    Ok((histories, backups))
 }
 
 fn is_same_partition(one: &ListedSegment, other: &ListedSegment) -> bool {
     (one.topic_id, one.partition) == (other.topic_id, other.partition)
 }
 
-/// Loads only the end of each long partition. Omits those whose end has a gap or has been replaced.
-async fn load_tails(
-    session: &mut Session,
-    storage: &RemoteStorage,
-    listed: &[ListedSegment],
-    count: i64,
-) -> anyhow::Result<Vec<FoundPartition>> {
-    let (mut sample, mut partitions) = (Vec::new(), BTreeMap::new());
-    for all in listed.chunk_by(is_same_partition) {
-        let last = &all[all.len() - 1];
-        let first =
-            all.partition_point(|it| it.start_offset <= last.start_offset.saturating_sub(count)).saturating_sub(EXTRA_TAIL_SEGMENTS);
-        if first == 0 {
-            continue;
-        }
-        // A new leader's segment can start before those that it replaces. It is then newer than
-        // they are. In a copy, which has other times, it is usually larger or shares a start offset.
-        let mut largest = 0;
-        for (n, segment) in all.iter().enumerate().rev() {
-            let shares_start =
-                [n.wrapping_sub(1), n + 1].iter().any(|&at| all.get(at).is_some_and(|it| it.start_offset == segment.start_offset));
-            if n >= first || shares_start || segment.stored_bytes > largest || segment.modified_ms > last.modified_ms {
-                sample.push(segment.clone());
-            }
-            largest = largest.max(segment.stored_bytes);
-        }
-        partitions.insert((last.topic_id, last.partition), (all, all[first].start_offset));
-    }
-    let tails = load_histories(session, storage, &sample).await?.into_iter().filter_map(|mut history| {
-        let &(all, start) = partitions.get(&(history.topic_id, history.partition))?;
-        history.segments.retain(|segment| segment.end_offset >= start);
-        let is_usable = history.end_offset() > all.last()?.start_offset && history.holes().is_empty();
-        is_usable.then(|| FoundPartition { history, unread: Some(all.to_vec()) })
-    });
-    Ok(tails.collect())
-}
-
-pub(super) async fn load_histories(
-    session: &mut Session,
-    storage: &RemoteStorage,
-    listed: &[ListedSegment],
-) -> anyhow::Result<Vec<History>> {
+async fn load_histories(session: &mut Session, storage: &RemoteStorage, listed: &[ListedSegment]) -> anyhow::Result<Vec<History>> {
     if listed.is_empty() {
         return Ok(Vec::new());
     }
