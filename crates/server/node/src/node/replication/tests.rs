@@ -52,6 +52,8 @@ impl Cluster {
             let mut server = Server::start(config, SystemClock::shared(), Arc::default()).await.expect("started");
             // Stop the tasks that call the real controller, which does not know the test topic.
             server.broker_role().housekeeping.abort_all();
+            // That includes the repair of holes, so followers must not wait for it.
+            server.broker().replicas.host().repairs.fills_holes.store(false, std::sync::atomic::Ordering::Relaxed);
             servers.push(server);
             dirs.push(dir);
         }
