@@ -40,8 +40,10 @@ CHANGES = [
     "UPDATE users SET id = {b} WHERE id = {a}",
     "UPDATE orders SET slot = {c} % 3 WHERE id = {a}",
     "BEGIN; UPDATE orders SET buyer = {b} WHERE buyer = {a}; DELETE FROM users WHERE id = {a}; COMMIT",
-    "BEGIN; UPDATE users SET email = 'x' WHERE email = '{a}'; UPDATE users SET email = '{a}' "
-    "WHERE email = '{b}'; UPDATE users SET email = '{b}' WHERE email = 'x'; COMMIT",
+    (
+        "BEGIN; UPDATE users SET email = 'x' WHERE email = '{a}'; UPDATE users SET email = '{a}' "
+        "WHERE email = '{b}'; UPDATE users SET email = '{b}' WHERE email = 'x'; COMMIT"
+    ),
     "DELETE FROM orders WHERE id = {a}",
     "DELETE FROM items WHERE id = {a}",
 ]
@@ -99,7 +101,11 @@ class Copy:
     def follow_ledger(self) -> None:
         """Empties copies as the manual shows, and runs the commands of the source's entries."""
         worker = self.rig.worker
-        off = "session_replication_role = replica" if self.rig.is_postgres else "foreign_key_checks = 0"
+        off = (
+            "session_replication_role = replica"
+            if self.rig.is_postgres
+            else "foreign_key_checks = 0"
+        )
         entries = worker.status(self.source)["connector"]["ledger"]
         for entry in (it for it in entries if "empty its copy" in it["cure"]):
             self.server.sql(f"SET {off}; DELETE FROM {entry['table'].split('.')[1]}", self.target)
@@ -196,7 +202,9 @@ def unprivileged_user(rig: Rig) -> None:
         keys = "SELECT conname FROM pg_constraint WHERE contype = 'f'"
         while name == "dropped" and (left := str(rig.server.sql(keys, copy.target)).split()):
             status = rig.worker.wait_for_status(copy.target, partial(named_among, left), "failed")
-            rig.server.sql(suggested_sql(rig, copy.target, named_among(left, status))[1], copy.target)
+            rig.server.sql(
+                suggested_sql(rig, copy.target, named_among(left, status))[1], copy.target
+            )
             restart(rig, copy.target)
         copy.expect_equal(*SHOP_TABLES)
         rig.server.sql(f"TRUNCATE users CASCADE; {rows}", copy.source)
@@ -285,7 +293,9 @@ def key_collation(rig: Rig) -> None:
         kind = "citext" if rig.is_postgres else "varchar(8)"
         rig.sql(f"CREATE TABLE {table} (id {kind} PRIMARY KEY, n int)")
     steps = enumerate([("c", "aB"), ("u", "aB"), ("d", "AB"), ("c", "x"), ("d", "x"), ("c", "Ab")])
-    rig.produce("links", [event(op, "links", ("id", TEXT, key), ("n", INT, n)) for n, (op, key) in steps])
+    rig.produce(
+        "links", [event(op, "links", ("id", TEXT, key), ("n", INT, n)) for n, (op, key) in steps]
+    )
     rig.worker.put("links", whole(rig, "links", COPIES | {"unique.conflict.timeout.ms": "500"}))
     [fix] = suggested_sql(rig, "links", "collation")
     assert rig.sql("SELECT * FROM links") == ["aB|1"]
@@ -328,7 +338,9 @@ def wide_key(rig: Rig) -> None:
 def postgis(rig: Rig) -> None:
     if not rig.sql("SELECT 1 FROM pg_available_extensions WHERE name = 'postgis'"):
         raise Skip("PostGIS is not installed")
-    table = "CREATE EXTENSION postgis; CREATE TABLE t (id int PRIMARY KEY, a geometry, b geography);"
+    table = (
+        "CREATE EXTENSION postgis; CREATE TABLE t (id int PRIMARY KEY, a geometry, b geography);"
+    )
     row = "INSERT INTO t VALUES (1, 'SRID=3857;LINESTRING(0 0 1,1 2 3)', 'POINT(13 52)')"
     copy = Copy(rig, "maps", table + row)
     rig.server.sql("CREATE SCHEMA gis; CREATE EXTENSION postgis SCHEMA gis", copy.target)
