@@ -3,8 +3,8 @@
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, assert_refused, await_backup, end, partition_row, reported_loss, reported_range, restore, send, serve,
-    try_restore,
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, end, expect_success, ottla, partition_row, reported_loss, reported_range,
+    restore, send, serve, try_restore,
 };
 use crate::tiered::fixture::{LATEST_TIERED, TieredCluster};
 
@@ -107,5 +107,9 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
     for offsets in ["0 to 9", "20 to 39"] {
         assert!(report["warnings"].to_string().contains(&format!("t-0 lacks the offsets {offsets}")), "{report}");
     }
+    let warnings = report["warnings"].to_string();
+    let advice = warnings.split('\'').find_map(|part| part.strip_prefix("ottla consume --remote URL")).expect("a command");
+    let saved = expect_success(ottla(&format!("consume --remote {}{advice}", tiered.store().display())));
+    assert_eq!(saved.lines().count(), 10);
     assert_eq!(restore(&tiered, &format!("--data {}", tiered.data(9).display()))["partitions"], report["partitions"]);
 }

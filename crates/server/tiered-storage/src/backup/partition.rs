@@ -262,11 +262,14 @@ impl RestoredPartition {
                 continue;
             }
             self.warnings.push(format!(
-                "{} lacks the offsets {} to {}, so it ends before them; 'ottla consume --remote' reads the later records until the new \
-                 cluster uploads",
+                "{} lacks the offsets {} to {}, so it ends before them; until the new cluster uploads, read the later records with \
+                 'ottla consume --remote URL --topic {} --partition {} --offset {}'",
                 self.name(),
                 gap.start,
-                gap.end - 1
+                gap.end - 1,
+                self.topic,
+                self.partition,
+                gap.end
             ));
             // The caller counts the offsets up to the high watermark.
             let uncounted = history.end_offset().saturating_sub(position.high_watermark.max(gap.start)).max(0);

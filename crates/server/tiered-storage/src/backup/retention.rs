@@ -265,7 +265,9 @@ impl RetentionNotices {
             let noun = if unknown_brokers.len() == 1 { "broker" } else { "brokers" };
             warnings.push(format!(
                 "the backup lacks the retention settings of {noun} {}, which earlier releases did not store; start the brokers with the \
-                 old properties, such as log.retention.hours and offsets.retention.minutes",
+                 old properties, such as log.retention.hours and offsets.retention.minutes. If this is a copy of the bucket, copy \
+                 ottla/backup/ again before you restore: a missing checkpoint also holds up to six hours of compacted records and \
+                 group offsets",
                 Vec::from_iter(unknown_brokers.iter().map(i32::to_string)).join(", ")
             ));
         }
