@@ -191,7 +191,7 @@ mod tests {
     /// Returns a log of several segments, whose files are closed.
     fn cold_log(fixture: &Fixture) -> Arc<Log> {
         let log = fixture.open();
-        (0..20).for_each(|n| drop(produce(&log, &plain_batch(START_MS + n, &["a value"]))));
+        (0..20).for_each(|n| _ = produce(&log, &plain_batch(START_MS + n, &["a value"])));
         log.all_segments().iter().for_each(|segment| segment.release_files().expect("closed"));
         Arc::new(log)
     }

@@ -426,7 +426,7 @@ fn aborted_records_stay_hidden_after_recovery_has_skipped_a_bad_block() {
     let [replica, last_replica, sound] = [false; 3].map(transactional_replica);
     let _bad = [&replica, &last_replica].map(|it| BadSector::new(&it.segment(1), 0));
     let [replica, last_replica] = [replica, last_replica].map(|it| kill(it).restart(|_| {}));
-    [&replica, &last_replica].iter().for_each(|it| _ = it.log().update_high_watermark(i64::MAX));
+    [&replica, &last_replica].iter().for_each(|it| it.log().update_high_watermark(i64::MAX));
     assert_eq!(replica.log().aborted_transactions(0, 80).expect("read"), sound.log().aborted_transactions(0, 80).expect("read"));
     assert!(replica.repair_from(&sound).expect("repaired"));
     let (all, kept) = (committed(&sound.log(), 1000), committed(&last_replica.restart(|dir| accept_loss_of_ranges(dir, 1)).log(), 1000));

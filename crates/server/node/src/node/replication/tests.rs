@@ -53,7 +53,7 @@ impl Cluster {
             // Stop the tasks that call the real controller, which does not know the test topic.
             server.broker_role().housekeeping.abort_all();
             // That includes the repair of holes, so followers must not wait for it.
-            server.broker().replicas.host().repairs.fills_holes.store(false, std::sync::atomic::Ordering::Relaxed);
+            server.broker().replicas.host().repairs.fills_holes.store(false, Ordering::Relaxed);
             servers.push(server);
             dirs.push(dir);
         }
