@@ -15,8 +15,9 @@ use tracing::info;
 use super::peer::{Peer, unless_stopping};
 use super::remote_source::RemoteSource;
 
-/// The disk space that a leader's backfill leaves free, unless 5 % of the disk is less.
-const RESERVED_BYTES: u64 = 2 << 30;
+/// A download leaves 5 % of the disk free, within these limits. With less, the rebuild stops midway.
+const MIN_RESERVED_BYTES: u64 = 320 << 20;
+const MAX_RESERVED_BYTES: u64 = 2 << 30;
 const ADVICE: &str = "fix that, switch tiering on again, or give these records up with local.retention.bytes=0";
 
 /// Backfills the partitions whose tiering was disabled. Blocks.
@@ -67,7 +68,8 @@ fn backfill_leader(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, 
         return Ok(());
     }
     let (total, free) = fs::space(&log.dir())?;
-    let needed = spans.iter().map(|span| span.segment.size_bytes).sum::<u64>() + log.size_bytes() + RESERVED_BYTES.min(total / 20);
+    let reserved = (total / 20).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES);
+    let needed = spans.iter().map(|span| span.segment.size_bytes).sum::<u64>() + log.size_bytes() + reserved;
     if needed > free {
         return Err(with_advice(format!("their download needs {needed} bytes of disk space, but only {free} are free")));
     }
