@@ -156,11 +156,10 @@ impl LeaderEpochs {
     /// As [`LeaderEpochs::truncate_from_end`], for a log that is being loaded and ends at
     /// `log_end_offset`.
     pub(super) fn truncate_on_load(&mut self, log_end_offset: i64) -> Result<(), StorageError> {
-        if self.latest().is_some_and(|(_, start)| start > log_end_offset) {
-            return self.truncate_from_end(log_end_offset);
-        }
+        let has_lost_records = self.latest().is_some_and(|(_, start)| start > log_end_offset);
         self.has_stale_entries |= self.remove_epochs_from(log_end_offset);
-        Ok(())
+        self.is_unwritten |= has_lost_records;
+        if has_lost_records { self.write_if_dirty() } else { Ok(()) }
     }
 
     /// Removes the epochs that start at or after `end_offset`. Returns true if any were removed.

@@ -546,7 +546,7 @@ impl LogLoader<'_> {
         *self.recovered.borrow_mut().entry(segment.base_offset()).or_default() |= is_cut;
         // With this snapshot, recovering the next segment need not read this one again.
         if !kept.contains(&producers.map_end_offset()) {
-            producers.take_snapshot(false)?;
+            producers.take_snapshot_if_there_is_space()?;
         }
         self.unsynced_snapshots.borrow_mut().append(&mut producers.unsynced_snapshots);
         *self.recovered_producers.borrow_mut() = Some(producers);
@@ -705,7 +705,7 @@ pub(super) fn rebuild_producer_state(
         // scan if the log is truncated.
         for offset in snapshots_at {
             producers.set_map_end_offset(offset);
-            producers.take_snapshot(false)?;
+            producers.take_snapshot_if_there_is_space()?;
         }
         return Ok(());
     }
@@ -715,7 +715,7 @@ pub(super) fn rebuild_producer_state(
         advance_producer_state(producers, segments, log_start_offset, end_offset, &snapshots_at)?;
     }
     producers.set_map_end_offset(end_offset);
-    producers.take_snapshot(false)?;
+    producers.take_snapshot_if_there_is_space()?;
     Ok(())
 }
 
@@ -735,7 +735,7 @@ pub(super) fn advance_producer_state(
             let start = base_offset.max(producers.map_end_offset()).max(log_start_offset);
             producers.set_map_end_offset(start);
             if snapshots_at.contains(&base_offset) {
-                producers.take_snapshot(false)?;
+                producers.take_snapshot_if_there_is_space()?;
             }
             let Some(position) = segment.position_of(start)? else { continue };
             let has_passed_damage = segment.visit_headers(position, |header, control_batch| {

@@ -509,6 +509,14 @@ impl ProducerState {
         Ok(Some(path))
     }
 
+    /// Writes an unsynced snapshot that only saves a later scan, so that a full disk can skip it.
+    pub(super) fn take_snapshot_if_there_is_space(&mut self) -> Result<(), StorageError> {
+        match self.take_snapshot(false) {
+            Err(error) if !error.is_full() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn topic_partition(&self) -> &TopicPartition {
         &self.topic_partition
     }

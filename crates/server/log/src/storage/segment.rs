@@ -315,9 +315,9 @@ impl Segment {
     /// Closes the files until they are needed again.
     pub(super) fn release_files(&self) -> Result<(), StorageError> {
         let mut inner = self.inner();
-        inner.offset_index.file.write_out()?;
-        inner.time_index.file.write_out()?;
-        inner.txn_index.file.write_out()?;
+        inner.offset_index.file.write_out_if_there_is_space()?;
+        inner.time_index.file.write_out_if_there_is_space()?;
+        inner.txn_index.file.write_out_if_there_is_space()?;
         inner.offset_index.file.release();
         inner.time_index.file.release();
         inner.txn_index.file.release();
@@ -544,6 +544,13 @@ impl Segment {
         self.load_max_timestamp(&mut inner)?;
         let max_timestamp = inner.max_timestamp()?;
         inner.time_index.maybe_append(max_timestamp)?;
+        drop(inner);
+        self.write_indexes()
+    }
+
+    /// Writes the index entries that are only in memory, without syncing.
+    pub(super) fn write_indexes(&self) -> Result<(), StorageError> {
+        let mut inner = self.inner();
         inner.offset_index.file.write_out()?;
         inner.time_index.file.write_out()?;
         inner.txn_index.file.write_out()

@@ -207,7 +207,7 @@ impl Log {
                 active.flush()?;
                 fs::sync_dir(&self.dir())?;
             }
-            self.all_segments().iter().try_for_each(|segment| segment.release_files())
+            self.all_segments().iter().try_for_each(|segment| segment.write_indexes().and_then(|()| segment.release_files()))
         });
         self.dir_health.note(closed.map(|_| ()))
     }

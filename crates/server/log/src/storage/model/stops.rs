@@ -163,7 +163,14 @@ impl Model {
         self.expected.log_end_offset = self.expected.log_end_offset.max(std::mem::take(&mut self.came_back_to));
         let what = if had_clean_shutdown { "clean stop" } else { "stop" };
         self.event_log.push(format!("{what}, all there: {everything_is_there}, from {recovery_point}, {:?}", self.expected));
-        let log = self.open(recovery_point, had_clean_shutdown).expect("opened");
+        // A full disk can still fail a start that must rebuild a lost file.
+        let on_full_disk = (recovery_point % 3 == 1).then(|| {
+            faults::set_free_space(0);
+            let opened = self.open(recovery_point, had_clean_shutdown);
+            faults::clear();
+            opened.inspect_err(|error| assert_eq!(error.reason.kind(), ErrorKind::StorageFull, "{error}")).ok()
+        });
+        let log = on_full_disk.flatten().unwrap_or_else(|| self.open(recovery_point, had_clean_shutdown).expect("opened"));
         self.high_watermark = self.high_watermark.clamp(log.log_start_offset(), log.log_end_offset());
         log.update_high_watermark(self.high_watermark);
         log.cleaning().set_cleaned_to(cleaned_to);

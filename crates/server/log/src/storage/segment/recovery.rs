@@ -112,8 +112,8 @@ impl Segment {
         }
         let max_timestamp = inner.max_timestamp()?;
         inner.time_index.maybe_append(max_timestamp)?;
-        inner.offset_index.file.write_out()?;
-        inner.time_index.file.write_out()?;
+        inner.offset_index.file.write_out_if_there_is_space()?;
+        inner.time_index.file.write_out_if_there_is_space()?;
         if let Some(known) = known_aborts.as_ref().filter(|_| !skipped.is_empty()) {
             // Only the old index has the transactions that begin or end in the skipped batches.
             let mut replayed = inner.txn_index.entries()?;

@@ -459,6 +459,24 @@ fn a_duplicate_batch_is_detected_after_a_crash() {
 }
 
 #[test]
+fn crash_recovery_needs_no_free_space() {
+    let fixture = Fixture::new(LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
+    let (log, batch) = (fixture.open(), |n| idempotent_batch(5, n, false, &["value"]));
+    (0..12).for_each(|n| _ = produce(&log, &batch(n)));
+    // The records of epoch 3 were not synced.
+    std::fs::write(log.dir().join(checkpoint::LEADER_EPOCH_CHECKPOINT), "0\n2\n0 0\n3 13\n").expect("written");
+    drop(log);
+    fs::faults::set_free_space(0);
+    let log = fixture.open();
+    fs::faults::clear();
+    assert!(produce(&log, &batch(11)).duplicate);
+    (12..15).for_each(|n| _ = produce(&log, &batch(n)));
+    assert_eq!(values(&log).len(), 15);
+    drop(log);
+    assert_eq!(fixture.open().latest_epoch(), Some(0));
+}
+
+#[test]
 fn the_last_five_batches_are_deduplicated_after_a_clean_stop() {
     let fixture = Fixture::new(small_segments());
     let log = fixture.open();
