@@ -150,7 +150,9 @@ impl LeaderEpochs {
 
     /// Removes the epochs that begin at or after `end_offset`.
     pub(super) fn truncate_from_end(&mut self, end_offset: i64) -> Result<(), StorageError> {
-        if self.remove_epochs_from(end_offset) { self.write() } else { Ok(()) }
+        let has_changed = self.remove_epochs_from(end_offset);
+        self.is_unwritten |= has_changed;
+        if has_changed { self.write() } else { Ok(()) }
     }
 
     /// As [`LeaderEpochs::truncate_from_end`], for a log that is being loaded and ends at

@@ -391,9 +391,13 @@ impl Log {
 
     /// Sets the topic id of a log that lost it in a crash before the first append.
     pub(super) fn adopt_topic_id(&self, topic_id: Uuid) -> Result<(), StorageError> {
+        let is_empty = self.log_end_offset() == 0;
         let mut unsynced = self.topic_id_is_unsynced();
-        if self.topic_id.set(topic_id).is_ok() {
-            self.note(partition_metadata::write(&self.dir(), topic_id))?;
+        if self.topic_id().is_none() {
+            let written = partition_metadata::write(&self.dir(), topic_id);
+            // An empty log is retried like a new one, and a partial file does not harm it.
+            if is_empty { self.note_unless_full(written) } else { self.note(written) }?;
+            self.topic_id.get_or_init(|| topic_id);
             *unsynced = true;
         }
         Ok(())

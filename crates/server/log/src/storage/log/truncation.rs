@@ -83,7 +83,7 @@ impl Log {
         let log_end_offset = self.log_end_offset();
         if offset >= log_end_offset {
             // Still remove any empty epoch that starts at the log end.
-            self.epochs().truncate_from_end(log_end_offset)?;
+            self.truncate_epochs(log_end_offset)?;
             return Ok(false);
         }
         let first = self.segments().keys().next().copied().unwrap_or(0);
@@ -122,7 +122,7 @@ impl Log {
         // Sync now: a later flush may be a no-op, and a crash could undo the truncation.
         active.flush()?;
         self.list_txn_indexes()?;
-        self.epochs().truncate_from_end(offset)?;
+        self.truncate_epochs(offset)?;
         let segments = self.segments().clone();
         loader::rebuild_producer_state(&mut writer.producers, &segments, self.log_start_offset(), offset, self.clock.now_ms(), false)?;
         // A stale producer snapshot must not survive a crash, or recovery would apply it.
@@ -132,6 +132,15 @@ impl Log {
         self.offsets().first_unstable = None;
         self.update_first_unstable(writer)?;
         Ok(true)
+    }
+
+    /// Tolerates a full disk if the next append writes the checkpoint first. Until then, loading
+    /// removes the same epochs.
+    fn truncate_epochs(&self, end_offset: i64) -> Result<(), StorageError> {
+        match self.epochs().truncate_from_end(end_offset) {
+            Err(error) if error.is_full() && !self.records_count_when_flushed => Ok(()),
+            written => written,
+        }
     }
 
     /// Rounds `offset` down to the start of any corrupt range it is in, to avoid leaving a hole.

@@ -132,7 +132,8 @@ impl LogDirs {
 
     /// Returns whether a missing log can be created: false if it may be in an offline directory.
     pub fn can_create(&self, topic_partition: &TopicPartition, directory: Option<Uuid>) -> bool {
-        self.hosted().get(topic_partition).is_none()
+        // A full disk can have kept an empty log from getting its topic id.
+        self.hosted().get(topic_partition).is_none_or(|hosted| hosted.log.topic_id().is_none() && hosted.log.is_online())
             && !self.may_be_offline(directory)
             && self.dirs.iter().any(|dir| dir.health.is_online())
     }

@@ -459,6 +459,20 @@ fn a_duplicate_batch_is_detected_after_a_crash() {
 }
 
 #[test]
+fn an_epoch_is_truncated_on_a_full_disk() {
+    let fixture = Fixture::new(LogConfig::default());
+    let (log, batch) = (fixture.open(), plain_batch(START_MS, &["value"]));
+    produce(&log, &batch);
+    log.append_as_leader(&batch, 3, AppendOrigin::Client).expect("appended");
+    fs::faults::set_free_space(0);
+    log.truncate_to(1).expect("truncated");
+    fs::faults::clear();
+    produce(&log, &batch);
+    drop(log);
+    assert_eq!(fixture.open().epoch_of(1), Some(0));
+}
+
+#[test]
 fn crash_recovery_needs_no_free_space() {
     let fixture = Fixture::new(LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
     let (log, batch) = (fixture.open(), |n| idempotent_batch(5, n, false, &["value"]));
@@ -722,6 +736,9 @@ fn an_empty_log_without_topic_id_adopts_one() {
     // The power failed before the file was synced.
     fs::write(&dir.join(partition_metadata::PARTITION_METADATA), b"").expect("written");
     let log = fixture.open();
+    fs::faults::set_free_space(5);
+    assert!(log.adopt_topic_id(id).is_err() && log.is_online());
+    fs::faults::clear();
     assert_eq!(log.topic_id(), None);
     log.adopt_topic_id(id).expect("written");
     produce(&log, &plain_batch(START_MS, &["first"]));
