@@ -14,6 +14,7 @@ SCRIPTS = {
         "medians of 1",
     ),
     "benches/controller-failover": ("--partitions 1000 --rounds 1", "medians of 1"),
+    "benches/bucket-cost": ("--cases idle --speed 100", r"\$\d"),
     "benches/copy": ("--megabytes 2", "2 KiB . kcat into kcat"),
     "benches/flush": ("--only ottla --seconds 0.5 --warm-up 0.5", "records/s|is in memory"),
     "benches/idle-partitions": (
