@@ -35,6 +35,12 @@ impl Layout {
         ottla_sql_standard::Table { name: name.clone(), kind: *kind, columns }
     }
 
+    /// Returns the inferred columns: each has its SQL name, its spelling in the records (empty for
+    /// ROWKEY and ROWVAL) and a type whose struct fields have the same. Empty for a declared source.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.guesses.iter().flatten().flat_map(|guess| &guess.members)
+    }
+
     /// Returns whether ROWTIME is the record timestamp, so that ROWTIME bounds can limit a scan.
     pub(crate) fn is_bounded_by_time(&self) -> bool {
         self.source.kind == SourceKind::Stream && self.source.timestamp.is_none()
