@@ -8,6 +8,7 @@ use test_support::call::call;
 use test_support::records::write_transaction;
 use test_support::wait::wait_until_async;
 
+#[cfg(target_os = "linux")]
 use super::screen::Screen;
 use super::terminal::on_terminal;
 use super::{call_at, produce, run_ok};
@@ -59,6 +60,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
     }
     assert_eq!(run_ok(call_at(&broker, "ottla lag")).await, run_ok(call_at(&broker, "kafka-consumer-groups|--describe|--group|g")).await);
     assert!(exit_code_and_stderr(&broker, "ottla lag").await.1.contains("up to 5 records were deleted"));
+    #[cfg(target_os = "linux")]
     Screen::start(call_at(&broker, "ottla lag|--watch|--status|--output|plain")).shows(&["Up to 5 records were deleted"]).await;
     assert_eq!(exit_code_and_stderr(&broker, "ottla lag|--max|3").await.0, 1);
     assert_eq!(exit_code_and_stderr(&broker, "ottla lag|--max-age|1d").await.0, 3);
@@ -115,12 +117,15 @@ async fn a_check_passes_only_if_the_lag_is_known_to_be_within_the_limits() {
     let readers = run_ok(call_at(&broker, "ottla lag|-t|old")).await;
     assert!(readers.lines().count() == 3 && readers.contains("half            old "), "{readers}");
 
-    let mut waiting = Screen::start(call_at(&broker, "ottla lag|new|--wait|5m"));
-    waiting.shows(&["group 'new' does not exist"]).await;
-    commit(&admin, "new", "t", 9).await;
-    waiting.shows(&["has a lag of 1"]).await;
-    commit(&admin, "new", "t", 10).await;
-    assert_eq!(waiting.ends().await, Some(0));
+    #[cfg(target_os = "linux")]
+    {
+        let mut waiting = Screen::start(call_at(&broker, "ottla lag|new|--wait|5m"));
+        waiting.shows(&["group 'new' does not exist"]).await;
+        commit(&admin, "new", "t", 9).await;
+        waiting.shows(&["has a lag of 1"]).await;
+        commit(&admin, "new", "t", 10).await;
+        assert_eq!(waiting.ends().await, Some(0));
+    }
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::bad_blocks::{BLOCK_BYTES, BadBlocks};
-use super::errors::StorageError;
+use super::errors::{StorageError, ignore_disk_full};
 use super::open_files::LazyFile;
 use super::{damage, fs};
 
@@ -232,10 +232,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     /// As [`EntryFile::write_out`], but if the disk is full the entries stay in memory.
     pub(super) fn write_out_if_there_is_space(&mut self) -> Result<(), StorageError> {
-        match self.write_out() {
-            Err(error) if error.is_full() => Ok(()),
-            written => written,
-        }
+        ignore_disk_full(self.write_out())
     }
 
     /// Writes the entries that are only in memory, without syncing.

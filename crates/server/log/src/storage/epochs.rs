@@ -11,7 +11,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::errors::StorageError;
+use super::errors::{StorageError, ignore_disk_full};
 use super::{checkpoint, fs};
 
 /// The content of `leader-epoch-checkpoint`.
@@ -188,10 +188,7 @@ impl LeaderEpochs {
 
     /// Writes the checkpoint if there are unwritten entries. Ignores disk-full errors.
     pub(super) fn write_if_dirty(&mut self) -> Result<(), StorageError> {
-        match self.is_unwritten.then(|| self.write()) {
-            Some(Err(error)) if !error.is_full() => Err(error),
-            _ => Ok(()),
-        }
+        if self.is_unwritten { ignore_disk_full(self.write()) } else { Ok(()) }
     }
 
     pub(super) fn clear(&mut self) -> Result<(), StorageError> {

@@ -67,6 +67,11 @@ impl StorageError {
     }
 }
 
+/// Treats a full disk as success, for a write that can be skipped or repeated later.
+pub(super) fn ignore_disk_full(written: Result<(), StorageError>) -> Result<(), StorageError> {
+    written.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
+}
+
 #[derive(Debug, thiserror::Error)]
 #[error("I/O error: the disk cannot read the block at byte {0}")]
 struct BadBlock(u64);

@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
-use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
 use super::bad_blocks::split_into_blocks;
@@ -341,6 +340,8 @@ pub fn list_dirs(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
 fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt;
+
+    use ottla_wire::internal::SharedSort;
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
     let opened = retry_on_fd_exhaustion(|| File::open(dir)).map_err(to_storage_error(dir))?;

@@ -33,7 +33,7 @@ use ottla_wire::protocol::batch::{BatchHeader, BatchView};
 use super::bad_blocks::block_at;
 use super::damage::{self, TaintedState};
 use super::epochs::LeaderEpochs;
-use super::errors::StorageError;
+use super::errors::{StorageError, ignore_disk_full};
 use super::log::{AppendOrigin, LogOptions};
 use super::producer_state::{CompletedTxn, ProducerState, snapshot_producers};
 use super::segment::{
@@ -251,13 +251,10 @@ impl LogLoader<'_> {
         let first_epoch_start = epochs.earliest().map(|(_, start)| start);
         let earlier_start = if is_start_known || has_lost_epochs { Some(self.options.log_start_offset) } else { first_epoch_start };
         let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
-        match earlier_start
-            .filter(|_| has_lost_epochs && !self.options.records_count_when_flushed)
-            .map(|start| self.checkpoint_start(start))
-        {
-            Some(Err(error)) if !error.is_full() => return Err(error),
-            _ => epochs.write_if_dirty()?,
+        if let Some(start) = earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed) {
+            ignore_disk_full(self.checkpoint_start(start))?;
         }
+        epochs.write_if_dirty()?;
         let mut producers = self.new_producer_state()?;
         let was_cut = producers.latest_snapshot_offset().is_some_and(|offset| offset > log_end_offset);
         producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;

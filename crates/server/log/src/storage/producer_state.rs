@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
-use super::errors::StorageError;
+use super::errors::{StorageError, ignore_disk_full};
 use super::fs;
 use super::log::ActiveProducer;
 use super::verification::Verifications;
@@ -511,10 +511,7 @@ impl ProducerState {
 
     /// Writes an unsynced snapshot that only saves a later scan, so that a full disk can skip it.
     pub(super) fn take_snapshot_if_there_is_space(&mut self) -> Result<(), StorageError> {
-        match self.take_snapshot(false) {
-            Err(error) if !error.is_full() => Err(error),
-            _ => Ok(()),
-        }
+        ignore_disk_full(self.take_snapshot(false).map(drop))
     }
 
     pub(super) fn topic_partition(&self) -> &TopicPartition {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::errors::StorageError;
+use super::errors::{StorageError, ignore_disk_full};
 use super::fs;
 
 /// Marks a log that may lack uploaded records, until checked against remote storage or a leader.
@@ -30,9 +30,4 @@ pub(super) fn write_missing_tail_marker(dir: &Path, has_lost_end: bool) -> Resul
 pub(super) fn write_tiered_marker(dir: &Path, is_tiered: bool) -> Result<(), StorageError> {
     let path = dir.join(TIERED_MARKER_FILE);
     ignore_disk_full(if is_tiered { fs::write(&path, &[]) } else { fs::remove_file(&path) })
-}
-
-/// A full disk must not take the log offline.
-fn ignore_disk_full(result: Result<(), StorageError>) -> Result<(), StorageError> {
-    result.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use ottla_wire::internal::Collect;
 
-use super::errors::StorageError;
+use super::errors::{StorageError, ignore_disk_full};
 use super::fs;
 
 pub(super) const TXN_INDEX_LIST: &str = "transaction-index-checkpoint";
@@ -48,9 +48,6 @@ impl TxnIndexList {
             return Ok(());
         }
         let text: String = lens.iter().map(|(base_offset, len)| format!("{base_offset} {len}\n")).collect();
-        match fs::write(&dir.join(TXN_INDEX_LIST), text.as_bytes()) {
-            Err(error) if error.is_full() => Ok(()),
-            written => written.map(|()| self.0 = lens),
-        }
+        ignore_disk_full(fs::write(&dir.join(TXN_INDEX_LIST), text.as_bytes()).map(|()| self.0 = lens))
     }
 }

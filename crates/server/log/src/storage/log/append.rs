@@ -204,6 +204,7 @@ impl Log {
             }
             // If the leader's log starts inside a batch, the leader serves the whole batch, so an
             // empty log begins with it.
+            self.check_space_for_reset()?;
             let emptied = self.start_at(&mut writer, base_offset);
             self.note(emptied)?;
         }

@@ -64,6 +64,7 @@ impl Log {
         let epochs = end.epochs().map_err(|problem| StorageError::new(self.dir(), io::Error::new(io::ErrorKind::InvalidData, problem)))?;
         self.check_not_negative(log_start_offset)?;
         let mut writer = self.lock_writer_if_open()?;
+        self.check_space_for_reset()?;
         self.note(self.reset_with_remote_state(&mut writer, log_start_offset, end.next_offset, &epochs, &end.producer_snapshot))
     }
 
@@ -76,6 +77,7 @@ impl Log {
             (start, local_start, source.epochs().before(local_start), snapshot)
         };
         let mut writer = self.lock_writer_if_open()?;
+        self.check_space_for_reset()?;
         self.note(self.reset_with_remote_state(&mut writer, start, local_start, &epochs, &snapshot))
     }
 

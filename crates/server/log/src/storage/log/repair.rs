@@ -13,7 +13,7 @@ use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 use super::Log;
 use crate::storage::damage::{self, Damage, TaintedState};
-use crate::storage::errors::StorageError;
+use crate::storage::errors::{StorageError, ignore_disk_full};
 use crate::storage::segment::Segment;
 use crate::storage::{fs, loader};
 
@@ -22,6 +22,7 @@ const MAX_REPAIR_BYTES: u64 = 64 << 20;
 /// The temporary file suffix. Both ottla and Kafka remove `.deleted` files at startup.
 const NEW_FILE_SUFFIX: &str = ".repair.deleted";
 const WRITE_TEST_FILE: &str = "write-test.deleted";
+const RESET_SPACE_BYTES: usize = 128 << 10;
 
 /// Another replica of the partition.
 pub trait Source: std::fmt::Display {
@@ -169,9 +170,19 @@ impl Log {
     pub(in crate::storage) fn test_write(&self) {
         let path = self.dir().join(WRITE_TEST_FILE);
         let written = fs::write_synced(&path, b"test").and(fs::remove_file(&path));
-        if !written.as_ref().is_err_and(StorageError::is_full) {
-            let _ = self.note(written);
+        let _ = self.note(ignore_disk_full(written));
+    }
+
+    /// Fails unless the disk has room for the checkpoints and other small files that a reset writes.
+    /// The caller can then retry later, whereas a failure halfway takes the directory offline.
+    pub(super) fn check_space_for_reset(&self) -> Result<(), StorageError> {
+        // The metadata log cannot postpone a reset.
+        if self.records_count_when_flushed {
+            return Ok(());
         }
+        // A quota does not show in the free space, so only a write can tell.
+        let path = self.dir().join(WRITE_TEST_FILE);
+        self.note_unless_full(fs::write(&path, &vec![1; RESET_SPACE_BYTES]).and(fs::remove_file(&path)))
     }
 
     /// Quarantines the corrupt bytes and replaces them with batches from `sources`. Returns the

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::checkpoint::LOG_START_OFFSET_CHECKPOINT;
-use crate::storage::errors::{ReadError, StorageError};
+use crate::storage::errors::{ReadError, StorageError, ignore_disk_full};
 use crate::storage::segment::{OffsetLookup, Segment};
 use crate::storage::{dir_checkpoints, fs, loader};
 
@@ -45,11 +45,9 @@ impl Log {
         if !self.increment_log_start_offset(writer, offset)? {
             return Ok(false);
         }
-        match self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset) {
-            // Tolerate a full disk. The next periodic checkpoint persists the offset.
-            Err(error) if !error.is_full() => Err(error),
-            _ => Ok(true),
-        }
+        // On a full disk, the next periodic checkpoint persists the offset.
+        ignore_disk_full(self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset))?;
+        Ok(true)
     }
 
     pub(super) fn increment_log_start_offset(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
@@ -69,6 +67,14 @@ impl Log {
     pub fn truncate_to(&self, offset: i64) -> Result<bool, StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         self.check_not_negative(offset)?;
+        if offset < self.local_log_start_offset() {
+            self.check_space_for_reset()?;
+        } else if let Some(segment) =
+            self.floor_segment(offset).filter(|_| offset < self.log_end_offset() && !self.records_count_when_flushed)
+        {
+            // The truncation syncs these indexes. A full disk must fail it before any change.
+            self.note_unless_full(segment.write_indexes())?;
+        }
         let cut = self.truncate(&mut writer, offset);
         self.wake_tier();
         self.note(cut)
@@ -137,10 +143,8 @@ impl Log {
     /// Tolerates a full disk if the next append writes the checkpoint first. Until then, loading
     /// removes the same epochs.
     fn truncate_epochs(&self, end_offset: i64) -> Result<(), StorageError> {
-        match self.epochs().truncate_from_end(end_offset) {
-            Err(error) if error.is_full() && !self.records_count_when_flushed => Ok(()),
-            written => written,
-        }
+        let written = self.epochs().truncate_from_end(end_offset);
+        if self.records_count_when_flushed { written } else { ignore_disk_full(written) }
     }
 
     /// Rounds `offset` down to the start of any corrupt range it is in, to avoid leaving a hole.
@@ -153,6 +157,7 @@ impl Log {
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         self.check_not_negative(offset)?;
+        self.check_space_for_reset()?;
         let emptied = self.start_at(&mut writer, offset);
         self.wake_tier();
         self.note(emptied)

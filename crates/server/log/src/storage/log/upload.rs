@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Log, WriterState};
-use crate::storage::errors::StorageError;
+use crate::storage::errors::{StorageError, ignore_disk_full};
 use crate::storage::producer_state::ProducerState;
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::AbortedTxn;
@@ -138,11 +138,9 @@ impl Log {
         let aborted = self.aborted_between(offset, offset)?.into_iter().map(|txn| (txn.producer_id, txn.first_offset));
         let open = writer.producers.active_producers().into_iter().map(|it| (it.producer_id, it.current_txn_start_offset));
         let snapshot = state.into_snapshot(aborted.chain(open).filter(|(_, first_offset)| (0..offset).contains(first_offset)));
-        match writer.producers.store_snapshot(offset, &snapshot) {
-            // Tolerate a full disk, because uploading is needed to free space.
-            Err(error) if !error.is_full() => Err(error),
-            _ => Ok(snapshot),
-        }
+        // Uploading is needed to free space.
+        ignore_disk_full(writer.producers.store_snapshot(offset, &snapshot))?;
+        Ok(snapshot)
     }
 
     /// Returns the producer state of the newest intact snapshot below `offset`, or an empty one.

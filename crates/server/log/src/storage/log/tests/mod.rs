@@ -473,6 +473,32 @@ fn an_epoch_is_truncated_on_a_full_disk() {
 }
 
 #[test]
+fn a_full_disk_postpones_a_reset_without_changing_the_log() {
+    let fixture = Fixture::new(LogConfig { index_interval_bytes: 0, ..LogConfig::default() });
+    let (log, batch) = (fixture.open(), plain_batch(START_MS, &["value"]));
+    let source_fixture = Fixture::new(LogConfig::default());
+    let source = source_fixture.open();
+    let changes: [(&dyn Fn() -> Result<(), StorageError>, i64); 4] = [
+        (&|| log.truncate_to(2).map(drop), 2),
+        (&|| log.truncate_fully_and_start_at(20), 20),
+        (&|| log.truncate_to(10).map(drop), 10),
+        (&|| log.begin_as_copy_of(&source), 0),
+    ];
+    for (change, new_end) in changes {
+        for _ in 0..3 {
+            produce(&log, &batch);
+        }
+        let end = log.log_end_offset();
+        fs::faults::set_free_space(0);
+        assert!(change().is_err_and(|error| error.is_full()), "{new_end}");
+        assert_eq!((log.is_online(), log.log_end_offset()), (true, end));
+        fs::faults::clear();
+        change().expect("changed");
+        assert_eq!(log.log_end_offset(), new_end);
+    }
+}
+
+#[test]
 fn crash_recovery_needs_no_free_space() {
     let fixture = Fixture::new(LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
     let (log, batch) = (fixture.open(), |n| idempotent_batch(5, n, false, &["value"]));
