@@ -22,6 +22,9 @@ pub struct TableColumn {
     pub name: Name,
     pub ty: Type,
     pub role: Role,
+    /// Whether the type comes from sampled values, not from a schema or a declaration. The engine
+    /// warns when such a type truncates a quotient, or orders numbers as text.
+    pub is_inferred: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +67,9 @@ pub trait Host {
 
     /// Receives a result row. Returns false to stop the query.
     fn emit(&mut self, row: Row) -> anyhow::Result<bool>;
+
+    /// Reports, once, that the result may not be what the query's author means.
+    fn warn(&mut self, warning: String) -> anyhow::Result<()>;
 
     /// Reports why a value became NULL. `is_of_record` means that the last record caused it.
     fn report(&mut self, message: &str, is_of_record: bool);

@@ -1,4 +1,4 @@
-//! The types of ad-hoc expressions: those of streaming queries, plus three more.
+//! The types of ad-hoc expressions: those of streaming queries, plus four more.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ pub enum Type {
     String,
     /// An ISO 8601 string, which is printed verbatim but compared as a timestamp.
     TimeText,
+    /// A `TimeText` that never has a time of day, so that its arithmetic counts days.
+    DateText,
     Bytes,
     Date,
     Time,
@@ -47,7 +49,11 @@ impl Type {
     }
 
     pub fn is_text(&self) -> bool {
-        matches!(self, Type::String | Type::TimeText)
+        matches!(self, Type::String | Type::TimeText | Type::DateText)
+    }
+
+    pub(crate) fn is_time_text(&self) -> bool {
+        matches!(self, Type::TimeText | Type::DateText)
     }
 
     /// Returns whether this type or any nested type matches the predicate.
@@ -69,7 +75,7 @@ impl Type {
             Type::BigInt => SqlType::BigInt,
             Type::Double => SqlType::Double,
             &Type::Decimal { precision, scale } => SqlType::Decimal { precision, scale },
-            Type::Null | Type::String | Type::TimeText | Type::Interval => SqlType::String,
+            Type::Null | Type::String | Type::TimeText | Type::DateText | Type::Interval => SqlType::String,
             Type::Bytes => SqlType::Bytes,
             Type::Date => SqlType::Date,
             Type::Time => SqlType::Time,

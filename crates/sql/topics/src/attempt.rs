@@ -265,6 +265,10 @@ impl Host for Attempt<'_> {
         Ok(self.output.wants_rows())
     }
 
+    fn warn(&mut self, warning: String) -> anyhow::Result<()> {
+        self.output.warn(warning)
+    }
+
     fn report(&mut self, message: &str, is_of_record: bool) {
         let scanning = self.scanning.as_ref().filter(|scanning| is_of_record && scanning.has_record);
         // Ignore the error: it can only be a cancellation, which the next fetch or row detects.

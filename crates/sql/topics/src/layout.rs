@@ -25,12 +25,13 @@ impl Layout {
         // The window end is part of the key only for session windows.
         let of_end = |kind| if kind == WindowType::Session { Role::Key } else { Role::Value };
         let bounds = window.iter().flat_map(|window| [(WINDOWSTART, Role::Key), (WINDOWEND, of_end(window.kind))]);
-        columns.extend(bounds.map(|(name, role)| TableColumn { name: name.into(), ty: Type::BigInt, role }));
+        columns.extend(bounds.map(|(name, role)| TableColumn { name: name.into(), ty: Type::BigInt, role, is_inferred: false }));
         columns.extend(to_table_columns(schema.value().chain(schema.headers()), values, Role::Value));
         columns.extend(PSEUDO_COLUMNS.map(|(name, sql_type)| TableColumn {
             name: name.into(),
             ty: Type::from(&sql_type),
             role: Role::Pseudo,
+            is_inferred: false,
         }));
         ottla_sql_standard::Table { name: name.clone(), kind: *kind, columns }
     }
@@ -67,7 +68,7 @@ impl Layout {
 fn to_table_columns<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Member], role: Role) -> Vec<TableColumn> {
     let typed = |(place, column): (usize, &Column)| {
         let ty = members.get(place).map_or_else(|| Type::from(&column.sql_type), |member| type_of(&member.kind));
-        TableColumn { name: column.name.clone(), ty, role }
+        TableColumn { name: column.name.clone(), ty, role, is_inferred: place < members.len() }
     };
     columns.enumerate().map(typed).collect()
 }
@@ -75,6 +76,7 @@ fn to_table_columns<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Me
 fn type_of(kind: &InferredType) -> Type {
     match kind {
         InferredType::Unknown => Type::Null,
+        InferredType::Dates => Type::DateText,
         InferredType::Times => Type::TimeText,
         InferredType::Array(item) => Type::array(type_of(item)),
         InferredType::Map(value) => Type::Map(Arc::new(Type::String), Arc::new(type_of(value))),

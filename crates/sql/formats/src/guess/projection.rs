@@ -12,7 +12,7 @@ use ottla_sql_language::{Entries, Value, is_system_column};
 
 use super::SchemaGuess;
 use super::sample::json_text;
-use super::shape::{InferredType, Member, StringContent, fits_decimal};
+use super::shape::{DATE_LENGTH, InferredType, Member, StringContent, fits_decimal};
 use crate::decimals;
 use crate::error::RecordError;
 use crate::json::{as_json, exact_double, skip};
@@ -249,6 +249,9 @@ impl Node {
                 exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number }))
             }
             (Node::Scalar(InferredType::Text(_)), Json::String(text)) => Some(context.text(text)),
+            (Node::Scalar(InferredType::Dates), Json::String(text)) if text.len() <= DATE_LENGTH && (context.is_time)(text) => {
+                Some(context.text(text))
+            }
             (Node::Scalar(InferredType::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),
             (Node::Scalar(InferredType::Boolean), Json::Bool(value)) => Some(Value::Boolean(*value)),
             (Node::Scalar(InferredType::Decimal), Json::Number(text)) if fits_decimal(text) => decimals::parse(text).ok().map(Value::from),

@@ -16,6 +16,7 @@ const MAX_FIELDS: usize = 200;
 const MAX_DEPTH: usize = 16;
 /// The maximum number of digits in an inferred integer.
 const MAX_DIGITS: u32 = 38;
+pub(super) const DATE_LENGTH: usize = "2026-01-31".len();
 
 /// The narrowest type for all values at a JSON path. More specific than its [`SqlType`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub enum InferredType {
     Double,
     /// Strings that all parse as timestamps.
     Times,
+    /// Strings that are all dates without a time of day.
+    Dates,
     /// The fallback, which holds any value.
     Text(StringContent),
     Array(Box<InferredType>),
@@ -61,7 +64,7 @@ impl InferredType {
             InferredType::BigInt => SqlType::BigInt,
             InferredType::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
             InferredType::Double => SqlType::Double,
-            InferredType::Unknown | InferredType::Times | InferredType::Text(_) => SqlType::String,
+            InferredType::Unknown | InferredType::Times | InferredType::Dates | InferredType::Text(_) => SqlType::String,
             InferredType::Array(item) => SqlType::array(item.sql_type()),
             InferredType::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
             InferredType::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
@@ -93,6 +96,7 @@ pub(super) struct Shape {
     texts: u64,
     /// The number of strings that parse as timestamps.
     times: u64,
+    exceeds_date: bool,
     items: Option<Box<Shape>>,
     objects: Option<Objects>,
 }
@@ -117,6 +121,7 @@ impl Shape {
             Json::String(text) => {
                 self.texts += 1;
                 self.times += u64::from((rules.is_time)(text));
+                self.exceeds_date |= text.len() > DATE_LENGTH;
             }
             Json::Array(items) if depth <= MAX_DEPTH => {
                 let shape = self.items.get_or_insert_default();
@@ -181,6 +186,7 @@ impl Shape {
         self.exceeds_double |= other.exceeds_double;
         self.texts += other.texts;
         self.times += other.times;
+        self.exceeds_date |= other.exceeds_date;
         if let Some(items) = other.items {
             self.items.get_or_insert_default().merge(*items);
         }
@@ -219,6 +225,7 @@ impl Shape {
             }
             (_, Some(_)) => Some(InferredType::Struct(self.members(depth, false))),
             _ if self.has_booleans => Some(InferredType::Boolean),
+            _ if !self.has_numbers && !self.exceeds_date => (self.times == self.texts).then_some(InferredType::Dates),
             _ if !self.has_numbers => (self.times == self.texts).then_some(InferredType::Times),
             _ if !self.exceeds_long => Some(InferredType::BigInt),
             _ if !self.exceeds_decimal => Some(InferredType::Decimal),

@@ -60,7 +60,7 @@ impl Binder<'_> {
         if let Some(Ok(ms)) = value.as_constant().and_then(Value::as_str).map(parse_partial_timestamp) {
             return Ok(Expr::constant(ms, Type::BigInt));
         }
-        if !matches!(value.ty, Type::String | Type::TimeText | Type::Date | Type::Timestamp) {
+        if !matches!(value.ty, Type::String | Type::TimeText | Type::DateText | Type::Date | Type::Timestamp) {
             return Ok(value);
         }
         let is_constant = value.as_constant().is_some();

@@ -140,7 +140,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
 fn range_offset_sql(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
     let Some(constant) = offset.as_constant().cloned() else { return Ok(None) };
     Ok(match (&key.ty, constant) {
-        (Type::Date | Type::TimeText | Type::Timestamp, Value::Struct(parts)) if parts[0].as_i64() == Some(0) => {
+        (Type::Date | Type::TimeText | Type::DateText | Type::Timestamp, Value::Struct(parts)) if parts[0].as_i64() == Some(0) => {
             *key = cast(key.clone(), &syntax::CastType::Sql(Type::Timestamp.to_sql()), false)?;
             parts[1].as_i64().map(|ms| ms.to_string())
         }

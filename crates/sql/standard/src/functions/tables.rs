@@ -46,7 +46,7 @@ fn cube(call: Call) -> SqlResult<Expr> {
 }
 
 fn has_time_arguments(call: &Call) -> bool {
-    *call.ty(2) == Type::Interval || matches!(call.ty(0), Type::Date | Type::Timestamp | Type::TimeText)
+    *call.ty(2) == Type::Interval || matches!(call.ty(0), Type::Date | Type::Timestamp | Type::TimeText | Type::DateText)
 }
 
 fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {

@@ -84,7 +84,7 @@ pub(crate) fn to_date(value: Expr, user: &str) -> SqlResult<Expr> {
 
 fn to_date_or_timestamp(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
     let advice = match value.ty {
-        Type::Null | Type::String | Type::TimeText | Type::Date | Type::Timestamp => return cast_to(value, to),
+        Type::Null | Type::String | Type::TimeText | Type::DateText | Type::Date | Type::Timestamp => return cast_to(value, to),
         ref ty if ty.is_number() => "Convert milliseconds since 1970 with FROM_UNIXTIME, and seconds with TO_TIMESTAMP.",
         _ => "Pass a DATE, a TIMESTAMP or a string that contains one.",
     };
@@ -110,7 +110,7 @@ pub(crate) fn to_integer(value: Expr, to: &Type) -> SqlResult<Expr> {
 
 pub(super) fn is_identity_cast(from: &Type, to: &Type, digits: DecimalRounding) -> bool {
     match (from, to) {
-        (Type::Null, _) | (Type::TimeText, Type::String) => true,
+        (Type::Null, _) | (Type::TimeText | Type::DateText, Type::String) => true,
         (Type::Decimal { .. }, Type::Decimal { .. }) => digits == DecimalRounding::Kept,
         (Type::Array(from), Type::Array(to)) => is_identity_cast(from, to, digits),
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
@@ -151,8 +151,8 @@ pub(super) fn conversion(from: &Type, to: &Type, digits: DecimalRounding) -> Opt
         (Type::Struct(from), Type::Struct(to)) => struct_conversion(from, to, digits),
         (Type::Bytes, _) => None,
         (_, Type::String) => to_text(from),
-        (Type::String | Type::TimeText, Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Null) => None,
-        (Type::String | Type::TimeText, _) => {
+        (Type::String | Type::TimeText | Type::DateText, Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Null) => None,
+        (Type::String | Type::TimeText | Type::DateText, _) => {
             let to = to.clone();
             conversion_from_fn(move |value| {
                 let unreadable = || Failure::NoValue(format!("Cannot read {} as {to}", excerpt(text(value))));
@@ -237,7 +237,7 @@ fn from_text(text: &str, to: &Type, digits: DecimalRounding) -> Option<Value> {
         }
         Type::Decimal { .. } => to_decimal(&decimals::parse(text)?.into(), to, digits).ok(),
         Type::Bytes => as_in_streams(SqlType::Bytes),
-        Type::TimeText => parse_instant(text).map(|_| text.into()),
+        Type::TimeText | Type::DateText => parse_instant(text).map(|_| text.into()),
         Type::Timestamp => ms().map(Value::Timestamp).or_else(|| as_in_streams(SqlType::Timestamp)),
         Type::Date => ms().map(|ms| Value::Date(ms.div_euclid(DAY_MS) as i32)).or_else(|| as_in_streams(SqlType::Date)),
         Type::Time => time_of_day(text).map(|micros| micros / 1000).or_else(ms).map(|ms| Value::Time(ms.rem_euclid(DAY_MS) as i32)),

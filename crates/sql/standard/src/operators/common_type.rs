@@ -35,7 +35,10 @@ pub(crate) fn coerce(value: Expr, to: &Type) -> SqlResult<Expr> {
 
 fn is_implicit(from: &Type, to: &Type, is_constant: bool) -> bool {
     match (from, to) {
-        (Type::Null, _) | (Type::Integer, Type::BigInt) | (Type::Date, Type::Timestamp) | (Type::TimeText, Type::String) => true,
+        (Type::Null, _)
+        | (Type::Integer, Type::BigInt)
+        | (Type::Date, Type::Timestamp)
+        | (Type::TimeText | Type::DateText, Type::String) => true,
         (Type::Integer | Type::BigInt | Type::Decimal { .. }, Type::Decimal { .. } | Type::Double) => true,
         (Type::Array(from), Type::Array(to)) => is_implicit(from, to, is_constant),
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
@@ -64,7 +67,8 @@ fn find_field_type<'a>(fields: &'a [(Name, Type)], name: &Name, expected: usize)
 
 pub(super) fn conversion_hint(left: &Type, right: &Type) -> &'static str {
     match (left, right) {
-        (Type::BigInt, Type::Timestamp | Type::Date | Type::TimeText) | (Type::Timestamp | Type::Date | Type::TimeText, Type::BigInt) => {
+        (Type::BigInt, Type::Timestamp | Type::Date | Type::TimeText | Type::DateText)
+        | (Type::Timestamp | Type::Date | Type::TimeText | Type::DateText, Type::BigInt) => {
             "Convert milliseconds since 1970 to a time with FROM_UNIXTIME."
         }
         _ => "Convert a value with CAST or TRY_CAST.",
@@ -76,7 +80,7 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     if values.iter().any(|value| value.ty.is_number()) {
         values = values.into_iter().map(parse_if_numeric).collect();
     }
-    let has_time_text = values.iter().any(|value| value.ty == Type::TimeText);
+    let has_time_text = values.iter().any(|value| value.ty.is_time_text());
     let (mut common, mut are_constants) = (Type::Null, true);
     for value in values.iter_mut().filter(|value| value.ty != Type::Null) {
         if has_time_text && constant_text(value).and_then(parse_instant).is_some() {
@@ -101,7 +105,10 @@ pub(super) fn common_type((left, left_is_constant): Operand, (right, right_is_co
         _ if left.is_integer() && right.is_integer() => Type::BigInt,
         _ if left.is_number() && right.is_number() => common_decimal_type(left, right),
         _ if left.is_text() && right.is_text() => Type::String,
-        (Type::Date | Type::Timestamp | Type::TimeText, Type::Date | Type::Timestamp | Type::TimeText) => Type::Timestamp,
+        (
+            Type::Date | Type::Timestamp | Type::TimeText | Type::DateText,
+            Type::Date | Type::Timestamp | Type::TimeText | Type::DateText,
+        ) => Type::Timestamp,
         _ if left.is_text() && string_coerces_to(right, left_is_constant) => right.clone(),
         _ if right.is_text() && string_coerces_to(left, right_is_constant) => left.clone(),
         (Type::Array(left), Type::Array(right)) => Type::array(inner(left, right)?),

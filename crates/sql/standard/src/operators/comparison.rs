@@ -31,7 +31,7 @@ pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> 
 pub(crate) fn coerce_operands(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
     let left = coerce_constant(left, &right);
     let right = coerce_constant(right, &left);
-    if is_instant(&left) && is_instant(&right) && (left.ty == Type::TimeText || right.ty == Type::TimeText) {
+    if is_instant(&left) && is_instant(&right) && (left.ty.is_time_text() || right.ty.is_time_text()) {
         return Ok((microseconds(left)?, microseconds(right)?));
     }
     let Some(common) = common_type((&left.ty, left.as_constant().is_some()), (&right.ty, right.as_constant().is_some())) else {
@@ -52,7 +52,7 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
     let Some(value) = constant.as_constant() else { return constant };
     if let Some(micros) = constant_text(&constant).and_then(parse_instant) {
         // A TIMESTAMP would lose the microseconds.
-        let is_time = other.ty == Type::TimeText || other.ty == Type::Timestamp && micros % 1000 != 0;
+        let is_time = other.ty.is_time_text() || other.ty == Type::Timestamp && micros % 1000 != 0;
         return if is_time { Expr { ty: Type::TimeText, ..constant } } else { constant };
     }
     let can_narrow = match (&constant.ty, &other.ty) {
@@ -73,11 +73,11 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
 }
 
 fn is_instant(side: &Expr) -> bool {
-    matches!(side.ty, Type::TimeText | Type::Date | Type::Timestamp)
+    matches!(side.ty, Type::TimeText | Type::DateText | Type::Date | Type::Timestamp)
 }
 
 fn microseconds(side: Expr) -> SqlResult<Expr> {
-    if side.ty == Type::TimeText {
+    if side.ty.is_time_text() {
         return Ok(sort_key(side));
     }
     let body = |values: &[Value]| Ok(integer(&values[0]).saturating_mul(1000).into());
@@ -86,7 +86,7 @@ fn microseconds(side: Expr) -> SqlResult<Expr> {
 
 /// Returns whether values can be equal although they print differently.
 pub(crate) fn needs_normalization(ty: &Type) -> bool {
-    ty.contains(&|inner| matches!(inner, Type::TimeText | Type::Interval | Type::Map(..)))
+    ty.contains(&|inner| matches!(inner, Type::TimeText | Type::DateText | Type::Interval | Type::Map(..)))
 }
 
 /// Returns the sort and group key: a time string's instant, or an interval's length.
@@ -103,7 +103,7 @@ pub(crate) fn sort_key(value: Expr) -> Expr {
 pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
     map_leaves(value, ty, true, &|leaf, ty| match ty {
         Type::Interval => Ok(Interval::from_value(leaf).length().into()),
-        Type::TimeText => {
+        Type::TimeText | Type::DateText => {
             let unreadable = || Failure::NoValue(format!("Cannot read {} as TIMESTAMP", excerpt(text(leaf))));
             parse_instant(text(leaf)).map(Value::BigInt).ok_or_else(unreadable)
         }
@@ -175,7 +175,7 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
         Type::Null => Type::Null,
         other => return Err(SqlError::new(format!("ANY and ALL need an ARRAY or a subquery, not {other}. Use IN for a list of values."))),
     };
-    let value = if item == Type::TimeText { coerce_constant(value, &Expr::constant(Value::Null, Type::TimeText)) } else { value };
+    let value = if item.is_time_text() { coerce_constant(value, &Expr::constant(Value::Null, Type::TimeText)) } else { value };
     let Some(common) = common_type((&value.ty, value.as_constant().is_some()), (&item, false)) else {
         return Err(SqlError::new(format!("Cannot compare {} to {item}. {}", value.ty, conversion_hint(&value.ty, &item))));
     };

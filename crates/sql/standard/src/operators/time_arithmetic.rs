@@ -21,7 +21,7 @@ use crate::types::Type;
 pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
     let left = coerce_literal(left, operator, &right.ty)?;
     let right = coerce_literal(right, operator, &left.ty)?;
-    let is_moment = |ty: &Type| matches!(ty, Type::Date | Type::Timestamp | Type::TimeText | Type::String);
+    let is_moment = |ty: &Type| matches!(ty, Type::Date | Type::Timestamp | Type::TimeText | Type::DateText | Type::String);
     let is_count = |ty: &Type| ty.is_integer() || matches!(ty, Type::Decimal { scale: 0, .. });
     let is_swapped = match operator {
         Add => is_moment(&right.ty) || right.ty == Type::Time && left.ty == Type::Interval,
@@ -46,7 +46,7 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         (Add | Subtract, Type::Date, days) if is_count(days) => {
             call("DATE", Type::Date, vec![left, to_integer(right, &Type::BigInt)?], shifted_date)
         }
-        (Add | Subtract, Type::TimeText, days) if is_count(days) => {
+        (Add | Subtract, Type::TimeText | Type::DateText, days) if is_count(days) => {
             let days = arithmetic(Multiply, Expr::constant(Interval::DAY, Type::Interval), right)?;
             arithmetic(operator, left, days)
         }
@@ -66,7 +66,7 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
 
 fn error_hint(left: &Type, right: &Type) -> &'static str {
     match (left, right) {
-        (Type::BigInt, Type::Interval | Type::Timestamp | Type::TimeText) | (Type::Interval, Type::BigInt) => {
+        (Type::BigInt, Type::Interval | Type::Timestamp | Type::TimeText | Type::DateText) | (Type::Interval, Type::BigInt) => {
             "Convert milliseconds since 1970 to a time with FROM_UNIXTIME."
         }
         (Type::Interval, Type::Interval) => "Convert an interval to seconds with EPOCH.",

@@ -22,6 +22,7 @@ struct MockHost {
     records_read: usize,
     rows: Vec<Row>,
     reports: Vec<String>,
+    warnings: Vec<String>,
 }
 
 impl Host for MockHost {
@@ -45,6 +46,11 @@ impl Host for MockHost {
         Ok(true)
     }
 
+    fn warn(&mut self, warning: String) -> anyhow::Result<()> {
+        self.warnings.push(warning);
+        Ok(())
+    }
+
     fn report(&mut self, message: &str, _: bool) {
         self.reports.push(message.to_owned());
     }
@@ -55,9 +61,14 @@ impl MockHost {
     /// key-only row is a tombstone.
     fn add(&mut self, name: &str, kind: SourceKind, columns: &[(&str, Type)], rows: impl IntoIterator<Item = Row>) {
         let role = |index| if index == 0 && kind == SourceKind::Table { Role::Key } else { Role::Value };
-        let own =
-            columns.iter().enumerate().map(|(index, (name, ty))| TableColumn { name: (*name).into(), ty: ty.clone(), role: role(index) });
-        let pseudo = PSEUDO_COLUMNS.map(|(name, ty)| TableColumn { name: name.into(), ty: Type::from(&ty), role: Role::Pseudo });
+        let own = columns.iter().enumerate().map(|(index, (name, ty))| TableColumn {
+            name: (*name).into(),
+            ty: ty.clone(),
+            role: role(index),
+            is_inferred: false,
+        });
+        let pseudo =
+            PSEUDO_COLUMNS.map(|(name, ty)| TableColumn { name: name.into(), ty: Type::from(&ty), role: Role::Pseudo, is_inferred: false });
         self.tables.push(Table { name: name.into(), kind, columns: own.chain(pseudo).collect() });
         let record = |(mut row, offset): (Row, i64)| {
             let entry = if row.len() < columns.len() { Entry::Tombstone } else { Entry::Row };
