@@ -146,21 +146,24 @@ fn results_keep_precision_and_report_omissions() {
 
 #[test]
 fn a_query_cannot_see_or_guess_the_secrets_of_services() {
-    let (_serve, browser) = start_with_orders("ui");
-    let url = format!("jdbc:x://ann:{SECRET}@db/shop");
-    let config = json!({"properties": {"connector.class": "Sink", "pin": SECRET}}).to_string();
-    let offset_key = json!(["source", {"url": url}]).to_string();
-    for (topic, key, value) in [("workers", "connector-c", config.as_str()), ("positions", &offset_key, r#"{"position": 1}"#)] {
-        browser.change("topic/create", json!({"topic": topic, "partitions": 1}));
-        browser.change("records/produce", json!({"topic": topic, "key": {"text": key}, "value": {"text": value}}));
-        let answer = run(&browser, &format!("SELECT * FROM {topic}"));
-        assert!(answer.rows.to_string().contains("[hidden]") && !answer.rows.to_string().contains(SECRET), "{}", answer.rows);
-        assert!(answer.warnings.contains("[hidden]"), "{}", answer.warnings);
+    // The console learns these names from the node's worker.
+    let keys = ["group.id=g", "config.storage.topic=workers", "offset.storage.topic=positions", "status.storage.topic=states"];
+    let overrides = keys.map(|key| format!("--override=connect.{key}"));
+    let serve = Process::serve(&[&["--ephemeral", "--with", "connect,ui"][..], &overrides.each_ref().map(String::as_str)].concat());
+    let browser = Browser::open(&serve, None);
+    for topic in ["workers", "positions"] {
         let raw = format!("CREATE STREAM raw (k STRING KEY, v STRING) WITH (kafka_topic='{topic}', format='KAFKA');");
-        let guess = |text: &str| format!("{raw} SELECT COUNT(*) FROM raw WHERE k || v LIKE '%{text}%'");
-        assert_query(&browser, &guess(&SECRET[..4]), "topics", json!([["0"]]));
-        assert_query(&browser, &guess("hidden"), "topics", json!([["1"]]));
+        for sql in [format!("SELECT * FROM {topic}"), format!("{raw} SELECT COUNT(*) FROM raw WHERE v LIKE '%a%'")] {
+            let last = run(&browser, &sql).last.to_string();
+            assert!(last.contains("may contain passwords"), "{sql}: {last}");
+        }
     }
+    // A user's record that looks like a worker's can be produced, queried and exported.
+    let config = json!({"properties": {"connector.class": "Sink", "pin": SECRET}}).to_string();
+    browser.change("topic/create", json!({"topic": "jobs", "partitions": 1}));
+    browser.change("records/produce", json!({"topic": "jobs", "key": {"text": "connector-c"}, "value": {"text": config}}));
+    assert!(run(&browser, "SELECT * FROM jobs").rows.to_string().contains(SECRET));
+    assert!(browser.post("records/export", &json!({"topic": "jobs"})).body.contains(SECRET));
 }
 
 #[test]

@@ -30,15 +30,25 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     owner.change("topic/create", json!({"topic": "vpn-connect-status"}));
     eventually("it is listed as the user's", || (owner.ask("topics", json!({}))["all"] == 1).then_some(()));
 
-    // This Connect config topic can be recognized only by its records, not by its name.
+    // The config topic of another Connect cluster, with an unusual name.
     owner.change("topic/create", json!({"topic": "workers", "partitions": 1}));
     let config = json!({"properties": {"connector.class": "Sink", "pin": SECRET}}).to_string();
     owner.change("records/produce", json!({"topic": "workers", "key": {"text": "connector-c"}, "value": {"text": config}}));
-    let console = Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker(), "--sql", &serve.address("sql")]));
+    let start_console = |flags: &[&str]| {
+        let mut command = ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker(), "--sql", &serve.address("sql")]);
+        Process::start(
+            command.args(flags).env("OTTLA_CONNECT_CONFIG_TOPICS", "other, workers").env("OTTLA_USER_TOPICS", "vpn-connect-configs"),
+        )
+    };
+    let (console, owners_console) = (start_console(&[]), start_console(&["--allow-connectors"]));
+    let owner = Browser::open(&owners_console, None);
     let browser = Browser::open(&console, None);
     // This console has no snapshot yet, and the topic is empty.
     let sql = "CREATE STREAM s (k STRING KEY, v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');";
     assert_eq!(browser.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly");
+    for route in ["topic/create", "topic/delete"] {
+        browser.change(route, json!({"topic": "vpn-connect-configs"}));
+    }
     for (route, request) in mutating_requests("workers") {
         assert_eq!(browser.post(route, &request).problem(), "readOnly", "{route}");
     }

@@ -61,7 +61,7 @@ proptest! {
     fn unknown_config_keys_are_redacted(name in "x[a-z.]{0,12}", key in "connector-.{0,5}|task-.{0,5}-[0-9]{1,3}") {
         let config = json!({"properties": {"task.class": "Task", "file": "${file:/a:b}", name.as_str(): SECRET}});
         for value in [json!({"schema": null, "payload": config}), config] {
-            let text = text_of("any", &key, &value);
+            let text = text_of("connect-configs", &key, &value);
             prop_assert!(!text.contains(SECRET) && text.contains("Task") && text.contains("${file:/a:b}"), "{}", text);
         }
     }
@@ -87,14 +87,14 @@ fn a_path_may_end_with_a_name_that_has_dots() {
 fn service_records_are_redacted_and_user_records_are_not() {
     let (commands, url) = ("_confluent-ksql-a__command_topic", format!("jdbc:x://ann:{SECRET}@db/shop"));
     for (topic, key, value) in [
-        ("any", "session-key".to_owned(), json!({"key": SECRET, "algorithm": "HmacSHA256", "creation-timestamp": 1})),
-        ("any", "status-task-a-0".to_owned(), json!({"state": "FAILED", "worker_id": "w", "trace": url})),
-        ("any", json!(["a", {"url": url}]).to_string(), json!({"position": 1})),
+        ("connect-configs", "session-key".to_owned(), json!({"key": SECRET, "algorithm": "HmacSHA256", "creation-timestamp": 1})),
+        ("connect-status", "status-task-a-0".to_owned(), json!({"state": "FAILED", "worker_id": "w", "trace": url})),
+        ("connect-offsets", json!(["a", {"url": url}]).to_string(), json!({"position": 1})),
         (commands, "k".to_owned(), json!({"streamsProperties": {"ssl.key.password": SECRET}})),
         (commands, "k".to_owned(), json!({"statement": format!("CREATE SINK CONNECTOR c WITH ('a'='{SECRET}');")})),
     ] {
         assert!(!text_of(topic, &key, &value).contains(SECRET), "{key} {value}");
-        assert!(text_of("orders", &format!("my {key}"), &value).contains(SECRET));
+        assert!(text_of("orders", &key, &value).contains(SECRET));
     }
     assert!(text_of("jobs", "task-1", &json!({"properties": {"password": SECRET}})).contains(SECRET));
     assert!(text_of(commands, "k", &json!({"token": "identifies it"})).contains("identifies it"));

@@ -85,10 +85,8 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
         "readOnly"
     );
     let config = json!({"text": r#"{"properties": {"connector.class": "FileStreamSource"}}"#});
-    for (topic, key) in [("orders", "connector-c"), ("ottla-connect-configs", "commit-c")] {
-        let record = json!({"topic": topic, "key": {"text": key}, "value": config});
-        assert_eq!(browser.post("records/produce", &record).problem(), "readOnly", "{topic}");
-    }
+    let record = json!({"topic": "ottla-connect-configs", "key": {"text": "connector-c"}, "value": config});
+    assert_eq!(browser.post("records/produce", &record).problem(), "readOnly");
     let keystore = json!({"resource": "broker", "name": "1", "changes": {"listener.name.a.ssl.keystore.location": "x"}});
     assert_eq!(browser.post("configs/alter", &keystore).problem(), "readOnly");
     let reference = json!({"resource": "broker", "name": "1", "changes": {"message.max.bytes": "${file:x:y}"}});

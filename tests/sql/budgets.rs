@@ -250,22 +250,26 @@ fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
 }
 
 #[test]
-fn no_query_sees_the_secrets_of_a_config_topic() {
+fn queries_reject_a_config_topic_and_copy_similar_records_unchanged() {
     let broker = Broker::start();
     let server = broker.server(&[]);
-    server.run("CREATE STREAM raw (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='any', VALUE_FORMAT='KAFKA', PARTITIONS=1);");
     let config = r#"{"properties":{"connector.class":"Sink","pin":"hunter2"}}"#;
     let records = format!(
         "connector-a|{config}\ntask-a-0|{config}\nsession-key|{}\n",
         r#"{"key":"hunter2","algorithm":"HmacSHA256","creation-timestamp":1}"#
     );
-    broker.tool("console-producer --topic any --reader-property parse.key=true --reader-property key.separator=|", &records);
-    server.run("CREATE STREAM copy AS SELECT UCASE(k) k, v FROM raw PARTITION BY UCASE(k);");
-    for query in ["PRINT any FROM BEGINNING LIMIT 3;", "SELECT * FROM raw;", "SELECT * FROM copy EMIT CHANGES LIMIT 3;"] {
-        let shown = server.query(query).text();
-        assert!(shown.matches("[hidden]").count() == 3 && !shown.contains("hunter2"), "{query}: {shown}");
+    for (stream, topic) in [("configs", "connect-configs"), ("jobs", "job-configs")] {
+        server.run(&format!("CREATE STREAM {stream} (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='{topic}', FORMAT='KAFKA', PARTITIONS=1);"));
+        broker.tool(&format!("console-producer --topic {topic} --property parse.key=true --property key.separator=|"), &records);
     }
-    assert_eq!(server.rows("SELECT k FROM raw WHERE v LIKE '%hunter%';"), Ok(json!([])));
-    let warning = "the record at offset 0 of any-0 has the form of Kafka Connect's configs";
-    eventually(warning, || server.run("DESCRIBE copy EXTENDED;")["warnings"].to_string().contains(warning).then_some(()));
+    let printed = server.query("PRINT 'connect-configs' FROM BEGINNING LIMIT 3;").text();
+    assert!(printed.matches("[hidden]").count() == 3 && !printed.contains("hunter2"), "{printed}");
+    assert!(server.refusal("CREATE STREAM copy AS SELECT * FROM configs;").contains("may contain passwords"));
+    for query in ["SELECT * FROM configs;", "SELECT * FROM configs EMIT CHANGES LIMIT 1;"] {
+        assert!(server.query(query).text().contains("may contain passwords"), "{query}");
+    }
+    server.run("CREATE STREAM copy AS SELECT * FROM jobs;");
+    for query in ["PRINT 'job-configs' FROM BEGINNING LIMIT 3;", "SELECT * FROM copy EMIT CHANGES LIMIT 3;"] {
+        assert_eq!(server.query(query).text().matches("hunter2").count(), 3, "{query}");
+    }
 }

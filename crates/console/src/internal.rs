@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
 use ottla_record_tools::lens::RecordInspector;
+use ottla_wire::internal::topic_owner::TopicOwner;
 use ottla_wire::protocol::batch::TimestampType;
 use serde_json::Value;
 
@@ -36,6 +37,6 @@ pub fn filter_matches(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, 
 
 pub fn redact_record(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {
     let record = record(topic, key, value);
-    let record = secrets::hidden(&record).unwrap_or(record);
+    let record = secrets::hidden(TopicOwner::from_name(topic, &|_| true), &record).unwrap_or(record);
     [record.key, record.value].map(|part| part.unwrap_or_default().into())
 }

@@ -52,7 +52,7 @@ pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: 
         work.stop().await;
         let _ = serving.await;
     });
-    Ok(RunningService::until_stopped(ReadyInfo { line, url, topics: Vec::new(), token: Some(token) }, stop))
+    Ok(RunningService::until_stopped(ReadyInfo { line, url, token: Some(token), ..ReadyInfo::default() }, stop))
 }
 
 /// Returns the HTTP options. Other ports of localhost count as foreign origins.

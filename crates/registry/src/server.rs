@@ -57,7 +57,8 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
     let schemas = topic.store.read().counts().schemas;
     let plural = if schemas == 1 { "" } else { "s" };
     let line = format!("schema-registry ready on {} ({schemas} schema{plural} in the topic {})", urls.join(","), topic.name());
-    let ready = ReadyInfo { line, url: urls[0].clone(), topics: vec![topic.name().to_owned()], token: None };
+    let topics = [(topic.name().to_owned(), "kafkastore.topic".to_owned())].into();
+    let ready = ReadyInfo { line, url: urls[0].clone(), topics, token: None };
 
     let (elected, leader) = watch::channel(Leader::Pending);
     let instance = Arc::new(Instance {

@@ -20,9 +20,6 @@ pub trait Host: Send + Sync {
     /// The `cleanup.policy` that output topics need. If set, they must not be auto-created.
     fn output_policy(&self) -> Option<&str>;
 
-    /// Returns a masked value for a record that operators must not see in full.
-    fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>>;
-
     /// The config name and size of the limit on one record's buffered outputs and state changes.
     fn memory_limit(&self) -> (&'static str, usize);
 

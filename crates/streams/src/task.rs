@@ -270,25 +270,9 @@ impl Task {
     /// Like `push`, for borrowed bytes.
     #[inline(always)]
     pub(crate) fn push_copy(&mut self, input: usize, offset: i64, timestamp: i64, (key, value): Pair<'_>, headers: Headers) {
-        let shown = self.cx.settings.host.as_ref().and_then(|host| host.screen(key?, value?));
-        if shown.is_some() {
-            self.warn_masked_record(input, offset);
-        }
         let input = &mut self.inputs[input];
         (input.position, input.empty_since) = (Some(offset + 1), None);
-        input.queue.push(offset, timestamp, (key, shown.as_deref().or(value)), headers);
-    }
-
-    #[cold]
-    fn warn_masked_record(&mut self, input: usize, offset: i64) {
-        let topic = &self.inputs[input].topic;
-        self.cx.warn_once(&format!("screened {topic}"), |cx| {
-            format!(
-                "the record at offset {offset} of {topic}-{} has the form of Kafka Connect's configs, so this query reads it and \
-                 all such records as [hidden] and without other fields; an ad-hoc query of 'ottla sql' reads them whole",
-                cx.partition
-            )
-        });
+        input.queue.push(offset, timestamp, (key, value), headers);
     }
 
     /// Like `push`, for a task that processes all partitions, one record at a time.

@@ -321,9 +321,8 @@ async fn a_key_may_have_the_name_of_a_deserializer() {
 async fn destructive_commands_prompt_only_on_a_terminal() {
     let broker = Broker::start_with(&["--ephemeral"]);
     let typed = async |words: &str, keys: &str| on_terminal(ottla(&broker, words).command, 200, keys).await;
-    run_stdout(&broker, "topics create orders _schemas workers").await;
+    run_stdout(&broker, "topics create orders _schemas connect-configs").await;
     run_stdout(&broker, "topics create users -c cleanup.policy=compact -c retention.ms=-1").await;
-    run_ok(ottla(&broker, "produce workers -k connector-c").input(br#"{"properties":{"connector.class":"Sink"}}"#)).await;
     let state = async || [run_stdout(&broker, "topics describe").await, run_stdout(&broker, "configs get broker").await];
     let before = state().await;
     for (words, warning) in [
@@ -337,9 +336,9 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
         ("configs set topic _schemas segment.ms=1d", "schema registry keeps"),
         ("topics alter orders users -c retention.ms=1h", "Change topic 'orders' and topic 'users'?"),
         ("topics alter users --delete-config cleanup.policy", "may delete"),
-        ("topics alter workers -p 2", "Kafka Connect keeps"),
+        ("topics alter connect-configs -p 2", "Kafka Connect keeps"),
         ("topics delete _schemas", "can no longer be decoded"),
-        ("topics delete workers", "connectors vanish"),
+        ("topics delete connect-configs", "connectors vanish"),
     ] {
         let shown = typed(words, "n\n").await;
         assert!(shown.contains(warning) && shown.contains("[y/N]") && shown.contains("Nothing was changed"), "{words}: {shown}");

@@ -12,10 +12,6 @@ pub mod config_def {
     pub use crate::protocol::config_def::*;
 }
 
-pub mod connect_records {
-    pub use crate::protocol::connect_records::*;
-}
-
 pub mod java {
     pub use crate::common::java::*;
 }
@@ -30,6 +26,10 @@ pub mod service_report {
 
 pub mod sync {
     pub use crate::common::sync::*;
+}
+
+pub mod topic_owner {
+    pub use crate::common::topic_owner::*;
 }
 
 pub mod validation_configs {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::topic_owner::TopicOwner;
 use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -89,6 +90,14 @@ pub struct TopicPartitionInfo {
 const PARTITIONS_PER_PAGE: i32 = 2000;
 
 impl Admin {
+    /// Returns the service that owns an internal topic.
+    #[doc(hidden)]
+    pub async fn topic_owner(&self, topic: &str) -> Result<Option<TopicOwner>, ClientError> {
+        let depends_on_others = TopicOwner::from_name(topic, &|_| true) != TopicOwner::from_name(topic, &|_| false);
+        let others = if depends_on_others { self.list_topics().await? } else { Vec::new() };
+        Ok(TopicOwner::from_name(topic, &|name| others.iter().any(|other| other.name == name)))
+    }
+
     /// Returns all topics, including internal ones, sorted by name.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, ClientError> {
         let call = &self.call();

@@ -1,7 +1,6 @@
 //! Masks secrets in config topic records when the topic is read directly.
 
-use ottla_wire::internal::connect_records;
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 use crate::secrets::{HIDDEN, is_reference};
 
@@ -11,18 +10,22 @@ pub fn is_non_secret_key(key: &str) -> bool {
         || ["connector.class", "task.class", "key.converter", "value.converter", "header.converter"].contains(&key)
 }
 
-/// Returns a config record's value with secrets masked, or `None` if there is nothing to mask.
+/// Masks the secrets in a record of a config topic. Returns `None` if there is nothing to mask.
 pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-    if let Some(algorithm) = connect_records::session_key_algorithm(key, value) {
-        return Some(json!({"key": HIDDEN, "algorithm": algorithm}).to_string().into());
+    if value.is_empty() || !(key == b"session-key" || key.starts_with(b"connector-") || key.starts_with(b"task-")) {
+        return None;
     }
-    // Hot path: every record of a query passes here, and nearly all return on this line.
-    let properties = connect_records::config(key, value)?;
-    let (mut config, mut hides) = (Map::new(), false);
+    let outer: Value = serde_json::from_slice(value).unwrap_or_default();
+    // Old workers wrap a value in an envelope with its schema.
+    let stored = outer.get("payload").unwrap_or(&outer);
+    if key == b"session-key" {
+        return Some(json!({"key": HIDDEN, "algorithm": stored["algorithm"]}).to_string().into());
+    }
+    let Some(properties) = stored["properties"].as_object() else { return Some(HIDDEN.into()) };
+    let mut config = Map::new();
     for (name, stored) in properties {
-        let shown = stored.filter(|text| is_non_secret_key(&name) || is_reference(text));
-        hides |= shown.is_none();
-        config.insert(name, shown.unwrap_or_else(|| HIDDEN.to_owned()).into());
+        let shown = stored.as_str().filter(|text| is_non_secret_key(name) || is_reference(text));
+        config.insert(name.clone(), shown.unwrap_or(HIDDEN).into());
     }
-    hides.then(|| json!({"properties": config}).to_string().into())
+    (config != *properties).then(|| json!({"properties": config}).to_string().into())
 }

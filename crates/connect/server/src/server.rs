@@ -175,12 +175,12 @@ impl Server {
         })
     }
 
-    /// Returns the worker's internal topics.
-    pub fn topics(&self) -> Vec<String> {
+    /// Returns the worker's internal topics, each with the key that names it.
+    pub fn topics(&self) -> Properties {
         let given = self.backend.config.values().originals();
-        ["config", "offset", "status"]
-            .iter()
-            .filter_map(|kind| Some(given.get(&format!("{kind}.storage.topic"))?.trim().to_owned()))
+        ["config.storage.topic", "offset.storage.topic", "status.storage.topic"]
+            .into_iter()
+            .filter_map(|key| Some((given.get(key)?.trim().to_owned(), key.to_owned())))
             .chain(self.backend.java.iter().flat_map(|java| java.topics()))
             .collect()
     }

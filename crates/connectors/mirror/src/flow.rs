@@ -127,7 +127,11 @@ impl Flow {
 
     /// Returns whether `topics` and `topics.exclude` select a topic.
     pub fn selects_topic(&self, topic: &str) -> bool {
-        self.topics[0].has(topic) && !self.topics[1].has(topic)
+        // `serve --with connect` creates these topics unasked, and they contain passwords.
+        let is_excluded_by_default = matches!(topic, "ottla-connect-configs" | "ottla-connect-configs-java")
+            && self.config.list("topics") == [".*"]
+            && !self.config.is_set("topics.exclude");
+        self.topics[0].has(topic) && !self.topics[1].has(topic) && !is_excluded_by_default
     }
 
     pub(crate) fn selects_group(&self, group: &str) -> bool {

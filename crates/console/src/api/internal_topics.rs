@@ -1,6 +1,6 @@
 //! Protects the internal topics of brokers and services from direct changes.
 
-use ottla_tools::internal::keeper::TopicOwner;
+use ottla_wire::internal::topic_owner::TopicOwner;
 
 use crate::call::ApiCall;
 use crate::problem::{Cause, Result};
@@ -16,17 +16,16 @@ pub(crate) enum TopicAction {
 
 /// Returns the service that owns a topic. Fails if the change would bypass a console restriction.
 pub(crate) async fn check_action(call: &ApiCall, topic: &str, touch: TopicAction) -> Result<Option<TopicOwner>> {
-    let keeper = TopicOwner::detect(call.admin().await?, topic).await?;
+    let keeper = call.admin().await?.topic_owner(topic).await?;
     let refused =
         |keeper: TopicOwner, what: &str| Cause::ReadOnly.because(format!("{}, so the console does not {what} '{topic}'", keeper.purpose()));
     match (keeper, touch) {
         (Some(it @ TopicOwner::SqlCommands), TopicAction::Write) => {
             Err(refused(it, "write to").advise("run the statement on the SQL page"))
         }
-        (
-            Some(it @ (TopicOwner::SqlCommands | TopicOwner::ConnectConfigs | TopicOwner::ConnectOffsets | TopicOwner::ConnectStates)),
-            TopicAction::Declare,
-        ) => Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets")),
+        (Some(it), TopicAction::Declare) if it.has_secrets() => {
+            Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets"))
+        }
         (Some(TopicOwner::ConnectConfigs), _) => call.clients().require_connectors_allowed().map(|()| keeper),
         _ => Ok(keeper),
     }

@@ -8,7 +8,6 @@ use ottla_client::{ProducerRecord, RecordHeader};
 use ottla_record_tools::console_producer::read_all;
 use ottla_record_tools::record_json::ParsedRecord;
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::connect_records;
 use serde_json::{Value, json};
 
 use super::internal_topics::{self, TopicAction};
@@ -148,11 +147,6 @@ async fn plan_produce<'a>(
         RecordSource::Copy(home) => (home, None),
         RecordSource::File(command) => (None, Some(command)),
     };
-    // An empty or unreadable Connect config topic can be detected only from the new records.
-    let may_configure = |it: &ParsedRecord| Some(connect_records::may_be_config_record(it.key.as_deref()?, it.value.as_deref()?));
-    if records.iter().any(|record| may_configure(record) == Some(true)) {
-        call.clients().require_connectors_allowed()?;
-    }
     let (metadata, keeper) = (call.topic(topic).await?, internal_topics::check_action(call, topic, TopicAction::Write).await?);
     if let Some(partition) = records.iter().filter_map(|record| record.partition).find(|it| metadata.partition(*it).is_none()) {
         return Err(Cause::Invalid
@@ -236,7 +230,7 @@ async fn reencode_for_target(typed: &PartSchema<'_>, record: &ParsedRecord) -> R
 pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (from, partition, offset) = (call.name("topic")?, call.int("partition")?, call.offset("offset")?);
     let (read, outcome) = fetch::record_at(call.admin().await?, &*call.topic(from).await?, partition, offset).await?;
-    if secrets::hidden(&read).is_some() {
+    if secrets::hidden(call.admin().await?.topic_owner(from).await?, &read).is_some() {
         return Err(secrets::copy_denied(&read));
     }
     let (to, keeps_bytes) = (call.maybe_name("to")?.unwrap_or(from), call.flag("keepsBytes")?);

@@ -65,7 +65,7 @@ async fn open_scan<'a>(call: &'a ApiCall, topic: &'a TopicMetadata, limit: usize
 }
 
 pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
-    let (mut judge, limit) = (Matcher::read(call)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
+    let (mut judge, limit) = (Matcher::read(call, call.name("topic")?).await?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
     let topic = call.topic(call.name("topic")?).await?;
     if call.maybe_text("from")? == Some("live") {
         return tail_topic(call, events, &topic, judge).await;
@@ -176,7 +176,8 @@ async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata,
 /// Streams the latest record per key and partition, since compaction works per partition.
 pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Result<()> {
     let (first, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
-    let (mut judge, topic, admin) = (Matcher::read(call)?, call.topic(call.name("topic")?).await?, call.admin().await?);
+    let (mut judge, topic, admin) =
+        (Matcher::read(call, call.name("topic")?).await?, call.topic(call.name("topic")?).await?, call.admin().await?);
     let (mut bounds, note) = fetch::bounds(admin, &topic, None).await?;
     bounds.values_mut().for_each(|bounds| bounds.offsets.end = bounds.stable);
     let mut scan = Scan::new(admin, &topic, false, bounds, limit);
@@ -222,14 +223,15 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
 }
 
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
-    let (mut judge, topic) = (Matcher::read(call)?, call.topic(call.name("topic")?).await?);
+    let (mut judge, topic) = (Matcher::read(call, call.name("topic")?).await?, call.topic(call.name("topic")?).await?);
     let (record, outcome) = fetch::record_at(call.admin().await?, &topic, call.int("partition")?, call.offset("offset")?).await?;
     Ok(judge.detail(&record, outcome).await)
 }
 
 /// Exports records. Fails instead of returning a silently incomplete file.
 pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
-    let (mut judge, limit) = (Matcher::read(call)?, call.count("limit", MAX_EXPORTED_RECORDS, MAX_EXPORTED_RECORDS)?);
+    let (mut judge, limit) =
+        (Matcher::read(call, call.name("topic")?).await?, call.count("limit", MAX_EXPORTED_RECORDS, MAX_EXPORTED_RECORDS)?);
     if call.maybe_text("from")? == Some("live") {
         return Err(invalid_field("from", "newest, oldest, offset or time in an export"));
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use ottla_client::ConsumerRecord;
 use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_record_tools::record_json::write_line;
+use ottla_wire::internal::topic_owner::TopicOwner;
 use serde_json::Value;
 
 use super::fetch::TxnOutcome;
@@ -39,6 +40,8 @@ pub(crate) struct Matcher {
     pub(crate) export: Option<ExportFormat>,
     /// The partitions and offsets of the exported records that could not be decoded.
     pub(crate) undecoded: BTreeSet<(i32, i64)>,
+    /// The service that owns the topic, whose secrets are redacted.
+    pub(super) owner: Option<TopicOwner>,
     /// Why a record cannot be exported.
     refusal: Option<Problem>,
     /// The time spent in jq conditions since the last check and since the last yield.
@@ -52,7 +55,8 @@ async fn decode(lens: &mut RecordInspector, record: &ConsumerRecord) {
 }
 
 impl Matcher {
-    pub(crate) fn read(call: &ApiCall) -> Result<Matcher> {
+    pub(crate) async fn read(call: &ApiCall, topic: &str) -> Result<Matcher> {
+        let owner = call.admin().await?.topic_owner(topic).await?;
         let formats = Formats::read(call)?;
         let searches = parse_searches(call.value("filter"), Format::read(call, "keyFormat", Format::AUTO)?)?;
         let lens =
@@ -62,6 +66,7 @@ impl Matcher {
             viewer: lens(None),
             formats,
             export: None,
+            owner,
             undecoded: BTreeSet::new(),
             refusal: None,
             spent: searches.iter().any(Search::is_condition).then(Default::default),
@@ -73,7 +78,7 @@ impl Matcher {
     }
 
     pub(crate) async fn matches_search(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> bool {
-        let shown = self.filters().then(|| hidden(record)).flatten();
+        let shown = self.filters().then(|| hidden(self.owner, record)).flatten();
         let record = shown.as_ref().unwrap_or(record);
         for lens in &mut self.lenses {
             decode(lens, record).await;
@@ -100,7 +105,7 @@ impl Matcher {
 
     /// Renders a record as a JSON row, or as a line of the export file.
     pub(crate) async fn row(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> String {
-        let shown = hidden(record);
+        let shown = hidden(self.owner, record);
         let record = shown.as_ref().unwrap_or(record);
         if self.export != Some(ExportFormat::Stored) {
             decode(&mut self.viewer, record).await;
@@ -125,7 +130,7 @@ impl Matcher {
     }
 
     pub(crate) async fn detail(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> Value {
-        let shown = hidden(record);
+        let shown = hidden(self.owner, record);
         let record = shown.as_ref().unwrap_or(record);
         decode(&mut self.viewer, record).await;
         let mut detail = show::detail(record, txn_outcome, &self.viewer, self.formats);

@@ -12,6 +12,7 @@ use ottla_client::ConsumerRecord;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::producer::partition_for_key;
 use ottla_record_tools::record_json::ParsedRecord;
+use ottla_wire::internal::topic_owner::TopicOwner;
 use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::timeout;
 
@@ -65,7 +66,7 @@ struct KeySearch {
 }
 
 impl KeySearch {
-    fn observe_record(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome, partitions: usize) {
+    fn observe_record(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome, partitions: usize, owner: Option<TopicOwner>) {
         self.scanned += 1;
         let Some(key) = record.key.as_ref().filter(|_| txn_outcome != TxnOutcome::Aborted) else { return };
         // Do not sample tombstones, which may themselves be in the wrong partition.
@@ -74,7 +75,7 @@ impl KeySearch {
             self.fitting.iter_mut().zip(PARTITIONERS).for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
         }
         // Skip redacted keys, or a match would confirm a guessed secret.
-        let Some(places) = self.found.get_mut(key).filter(|_| secrets::hidden(record).is_none_or(|it| it.key == record.key)) else {
+        let Some(places) = self.found.get_mut(key).filter(|_| secrets::hidden(owner, record).is_none_or(|it| it.key == record.key)) else {
             return;
         };
         let seen = NewestRecord { offset: record.offset, time: record.timestamp, has_value: record.value.is_some() };
@@ -84,11 +85,11 @@ impl KeySearch {
     /// Scans the topic backward. Partial results are kept on error or cancellation.
     async fn read(&mut self, call: &ApiCall, topic: &TopicMetadata) -> Result<()> {
         let admin = call.admin().await?;
-        let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Matcher::read(call)?);
-        let mut scan = Scan::new(admin, topic, true, bounds, 1);
+        let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Matcher::read(call, &topic.name).await?);
+        let (mut scan, owner) = (Scan::new(admin, topic, true, bounds, 1), judge.owner);
         while !scan.is_over() {
             let mut observe_record =
-                |record: &ConsumerRecord, txn_outcome, _| self.observe_record(record, txn_outcome, topic.partitions.len());
+                |record: &ConsumerRecord, txn_outcome, _| self.observe_record(record, txn_outcome, topic.partitions.len(), owner);
             scan.read(&mut judge, Some(&mut observe_record)).await?;
         }
         note.or(scan.notes.pop()).map_or(Ok(()), |note| Err(Cause::Failed.because(note)))

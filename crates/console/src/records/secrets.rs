@@ -1,13 +1,13 @@
 //! Redacts secrets in the records of Connect's and SQL's internal topics.
 //!
-//! Invariant: filters and queries see only redacted records, so they cannot probe for a secret.
+//! Invariant: filters see only redacted records, so they cannot probe for a secret.
 
 use bytes::Bytes;
 use ottla_cli::secret_text::HIDDEN;
 use ottla_client::ConsumerRecord;
 use ottla_connect_cli::internal::{mask_url_passwords, without_stored_secrets};
 use ottla_sql_language::{is_secret_name, mask_secrets};
-use ottla_tools::internal::keeper::{TopicOwner, is_sql_command_topic};
+use ottla_wire::internal::topic_owner::TopicOwner;
 use serde_json::Value;
 
 use crate::problem::{Cause, Problem};
@@ -35,22 +35,14 @@ fn redact_json(json: &[u8]) -> Option<Bytes> {
     redact(&mut value, "").then(|| value.to_string().into())
 }
 
-/// Returns the redacted key and value, or `None` if they have no secrets.
-pub(crate) fn redacted_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[Option<Bytes>; 2]> {
-    let keeper = if is_sql_command_topic(topic) { TopicOwner::SqlCommands } else { TopicOwner::from_record(key, value)? };
-    match keeper {
-        TopicOwner::ConnectConfigs => Some([None, Some(without_stored_secrets(key, value)?.into())]),
-        TopicOwner::ConnectOffsets => Some([Some(redact_json(key)?), None]),
-        TopicOwner::ConnectStates | TopicOwner::SqlCommands => Some([None, Some(redact_json(value)?)]),
-        TopicOwner::Brokers | TopicOwner::Registry | TopicOwner::SqlQueries => None,
-    }
-}
-
-/// Returns the record without its secrets, or `None` if it has none.
-pub(crate) fn hidden(record: &ConsumerRecord) -> Option<ConsumerRecord> {
-    let [key, value] =
-        redacted_parts(&record.topic, record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default())?;
-    Some(ConsumerRecord { key: key.or_else(|| record.key.clone()), value: value.or_else(|| record.value.clone()), ..record.clone() })
+/// Returns a record of `owner`'s topic without its secrets, or `None` if it has none.
+pub(crate) fn hidden(owner: Option<TopicOwner>, record: &ConsumerRecord) -> Option<ConsumerRecord> {
+    let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default());
+    Some(match owner.filter(|owner| owner.has_secrets())? {
+        TopicOwner::ConnectConfigs => ConsumerRecord { value: Some(without_stored_secrets(key, value)?.into()), ..record.clone() },
+        TopicOwner::ConnectOffsets => ConsumerRecord { key: Some(redact_json(key)?), ..record.clone() },
+        _ => ConsumerRecord { value: Some(redact_json(value)?), ..record.clone() },
+    })
 }
 
 /// The error for copying a record with secrets, which would leak them or store their masks.

@@ -8,8 +8,8 @@ use ottla_client::admin::{ConfigResource, IsolationLevel, OffsetSpec};
 use ottla_client::internal::lag::LogOffsets;
 use ottla_client::{Admin, ErrorCode, TopicPartition};
 use ottla_tools::internal::group_status::{self, GroupStatus, LookupLimits, load};
-use ottla_tools::internal::keeper::TopicOwner;
 use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::topic_owner::TopicOwner;
 
 use super::denials::Denials;
 use super::model::{self, Disk, Group, Partition, Series, Snapshot, Topic, sum};

@@ -7,7 +7,7 @@ use std::time::Instant;
 use ottla_client::admin::GroupType;
 use ottla_client::metadata::TopicMetadata;
 use ottla_tools::internal::group_status::{GroupStatus, Status};
-use ottla_tools::internal::keeper::{self, TopicOwner};
+use ottla_wire::internal::topic_owner::{self, TopicOwner};
 use serde_json::{Value, json};
 
 use super::denials::Denials;
@@ -166,7 +166,7 @@ impl Group {
     }
 
     pub(crate) fn is_internal(&self) -> bool {
-        keeper::is_service_group(&self.protocol)
+        topic_owner::is_service_group(&self.protocol)
     }
 
     pub(crate) fn lag(&self) -> Option<i64> {

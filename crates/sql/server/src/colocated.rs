@@ -53,7 +53,7 @@ fn properties(context: &ServiceContext, given: Properties) -> anyhow::Result<(Pr
         if lent.has_own_connect {
             all.extend(prefixed("ksql.connect.", trust));
         }
-        lent.kept_topics.clone_from(&context.sibling_topics);
+        lent.kept_topics = context.sibling_topics.keys().cloned().collect();
     }
     overlay(&mut all, given)?;
     Ok((all, lent))

@@ -1,4 +1,4 @@
-//! Enforces a query's resource limits, and hides Connect's secrets from it.
+//! Enforces a query's resource limits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -99,10 +99,6 @@ impl Host for QueryGuard {
 
     fn output_policy(&self) -> Option<&str> {
         self.table_policy.get().copied()
-    }
-
-    fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-        ottla_connect_rest::stored_secrets::without_stored_secrets(key, value)
     }
 
     fn memory_limit(&self) -> (&'static str, usize) {

@@ -10,12 +10,25 @@ use ottla_service::caller::AclOperation::{self, Alter, Create, Delete, Describe,
 use ottla_service::caller::{Caller, Resource};
 use ottla_sql::{Engine, PersistentQuery, Plan, Source};
 use ottla_sql_language::ast::{Listing, Statement};
+use ottla_wire::internal::topic_owner::TopicOwner;
 
-use crate::api_error::Result;
+use crate::api_error::{ApiError, BAD_STATEMENT, NOT_READY, Result};
+use crate::kafka::Kafka;
 use crate::transients::Transient;
 
 pub(crate) fn authorize_topic(caller: &Caller, operation: AclOperation, topic: &str) -> Result<()> {
     Ok(caller.require(operation, Resource::topic(topic))?)
+}
+
+/// Rejects a query on Connect's config topic for any caller, because it would copy the secrets.
+pub(crate) async fn check_sources(kafka: &Kafka, sources: &[Arc<Source>]) -> Result<()> {
+    for source in sources {
+        let owner = kafka.admin.topic_owner(&source.topic).await.map_err(|error| ApiError::new(NOT_READY, error))?;
+        if let Some(owner @ TopicOwner::ConnectConfigs) = owner {
+            return Err(ApiError::new(BAD_STATEMENT, owner.query_error(&source.topic)));
+        }
+    }
+    Ok(())
 }
 
 fn authorize_cluster(caller: &Caller, operation: AclOperation) -> Result<()> {

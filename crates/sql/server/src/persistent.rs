@@ -369,6 +369,8 @@ async fn run_query_once(
     desired_rx: &mut watch::Receiver<DesiredState>,
     seen: &watch::Sender<QueryStatus>,
 ) -> Result<(), StreamsError> {
+    // Stored and headless queries were not checked when they were submitted.
+    crate::permissions::check_sources(&query_env.kafka, &query.sources).await.map_err(|error| StreamsError::Unavailable(error.message))?;
     query_env.reserve_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
     confinement.set_start_offsets(first_offsets::stored_offsets(query).cloned().unwrap_or_default());
     confinement.set_command_topic_id(query_env.command_topic);

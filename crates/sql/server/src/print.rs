@@ -15,6 +15,7 @@ use ottla_sql_functions::{format_date, format_time};
 use ottla_sql_language::ast::Print;
 use ottla_wire::common::escape;
 use ottla_wire::internal::java::number;
+use ottla_wire::internal::topic_owner::TopicOwner;
 use tokio::time::sleep;
 
 use crate::api_error::{ApiError, BAD_STATEMENT, Result, SERVER_ERROR, blocking};
@@ -48,6 +49,7 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
     if topic.is_internal || print.topic == node.commands.name() {
         return Err(ApiError::new(BAD_STATEMENT, format!("The topic {} is internal; read it with kafka-console-consumer.", print.topic)));
     }
+    let hides_secrets = node.kafka.admin.topic_owner(&print.topic).await.map_err(to_api_error)? == Some(TopicOwner::ConnectConfigs);
     let slot = node.transients.admit(caller.holder(), "print", text, None, node.config.push_limit)?;
     let files = node
         .config
@@ -77,7 +79,7 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
             ended = slot.transient.await_end_request() => ended,
             denied = caller.wait_until_revoked(AclOperation::Read, std::slice::from_ref(&print.topic)) => Err(denied.into()),
             ended = follow_partitions(&kafka, &consumer, &print.topic) => ended,
-            ended = poll_blocking(run(&consumer, &print, &mut sides, &outbox)) => ended,
+            ended = poll_blocking(run(&consumer, &print, hides_secrets, &mut sides, &outbox)) => ended,
         };
         drop((consumer, files));
         let Ok(room) = outbox.events.reserve().await else { return };
@@ -99,7 +101,13 @@ async fn follow_partitions(kafka: &Kafka, consumer: &Consumer, topic: &str) -> R
     }
 }
 
-async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [PartFormatter; 2], outbox: &Outbox) -> Result<()> {
+async fn run(
+    consumer: &Consumer,
+    print: &Print,
+    hides_secrets: bool,
+    [key, value]: &mut [PartFormatter; 2],
+    outbox: &Outbox,
+) -> Result<()> {
     let (mut left, mut seen, mut announced) = (print.limit.map_or(u64::MAX, u64::from), 0_u64, [String::new(), String::new()]);
     while left > 0 {
         for record in consumer.poll(Duration::from_secs(60)).await.map_err(to_api_error)? {
@@ -111,6 +119,7 @@ async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [PartFormatt
             let hidden = record
                 .key
                 .as_deref()
+                .filter(|_| hides_secrets)
                 .zip(record.value.as_deref())
                 .and_then(|(key, value)| ottla_connect_rest::stored_secrets::without_stored_secrets(key, value));
             let texts =

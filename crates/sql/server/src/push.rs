@@ -98,6 +98,7 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     let kind = if query.is_scalable { "SCALABLE_PUSH_QUERY".to_owned() } else { format!("transient_{name:.64}") };
     let topics: Vec<String> = query.sources.iter().map(|source| source.topic.clone()).collect();
     topics.iter().try_for_each(|topic| permissions::authorize_topic(caller, AclOperation::Read, topic))?;
+    permissions::check_sources(&node.kafka, &query.sources).await?;
     let slot = node.transients.admit(caller.holder(), &kind, text, Some(query.clone()), node.config.push_limit)?;
     check_topics(&node.kafka, &query.sources).await?;
     let query_env = &node.persistent.query_env;

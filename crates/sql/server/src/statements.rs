@@ -249,6 +249,7 @@ fn plan_and_provision(
             Handle::current().block_on(node.persistent.query_env.reserve_files(&mut FilePermits::default(), query))?;
         }
         if let Some(query) = &applied.started {
+            Handle::current().block_on(permissions::check_sources(&node.kafka, &query.sources))?;
             Handle::current().block_on(record_start(node, &mut plan, query, known.query(&query.id).map(|old| &**old)));
         }
         match plan.perform(&topics) {

@@ -37,6 +37,11 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn snapshot(&self, topic: &str) -> anyhow::Result<Snapshot> {
+        if self.confinement.protects_secrets
+            && let Some(owner) = self.admin.topic_owner(topic).await?.filter(|owner| owner.has_secrets())
+        {
+            return Err(ottla_sql_language::SqlError::new(owner.query_error(topic)).into());
+        }
         let count = self.admin.cluster().topic(topic, AutoCreate::Never).await?.partitions.len();
         let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(topic, partition)).collect();
         let starts = self.offsets(&partitions, OffsetSpec::Earliest, IsolationLevel::ReadCommitted).await?;
@@ -109,12 +114,7 @@ impl Cluster {
     }
 
     pub(crate) async fn poll(&self) -> anyhow::Result<Vec<ConsumerRecord>> {
-        let mut records = self.consumer.poll(POLL_TIMEOUT).await?;
-        for record in &mut records {
-            let [key, value] = self.confinement.masked(&record.topic, record.key.as_deref(), record.value.as_deref());
-            (record.key, record.value) = (key.or(record.key.take()), value.or(record.value.take()));
-        }
-        Ok(records)
+        Ok(self.consumer.poll(POLL_TIMEOUT).await?)
     }
 
     /// Stops fetching.

@@ -4,26 +4,15 @@ use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-use bytes::Bytes;
-
-/// Maps a record's (topic, key, value) to a masked key and value, or to `None` to keep it.
-pub type Mask = Box<dyn Fn(&str, &[u8], &[u8]) -> Option<[Option<Bytes>; 2]> + Send + Sync>;
-
 #[derive(Default)]
 pub struct Confinement {
-    /// Applied to every record before the query or schema inference sees it.
-    pub mask: Option<Mask>,
+    /// Whether queries on service topics that may contain passwords are rejected.
+    pub protects_secrets: bool,
     /// The limit on temporary file writes; see [`DiskLimitExceeded`]. Enforced only on Linux.
     pub max_written_bytes: Option<u64>,
     /// Whether the first rows are held without a time limit, so that the query can always restart
     /// with wider columns. Suits a small `row_limit`.
     pub holds_rows: bool,
-}
-
-impl Confinement {
-    pub(crate) fn masked(&self, topic: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> [Option<Bytes>; 2] {
-        self.mask.as_ref().and_then(|mask| mask(topic, key.unwrap_or_default(), value.unwrap_or_default())).unwrap_or_default()
-    }
 }
 
 /// The error for a query that wrote more than this many bytes.

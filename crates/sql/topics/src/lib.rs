@@ -36,7 +36,7 @@ mod topics;
 mod worker;
 
 pub use self::cell::{Cell, cell_of, cell_text};
-pub use self::confinement::{Confinement, DiskLimitExceeded, Mask};
+pub use self::confinement::{Confinement, DiskLimitExceeded};
 pub use self::links::without_links;
 pub use self::server_catalog::ServerCatalog;
 pub use self::statement::{AnyType, ensure_semicolon, is_ad_hoc, normalize_for_direct, source_words, sources_in, with_quoted_topics};

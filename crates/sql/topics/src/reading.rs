@@ -16,7 +16,6 @@ use ottla_client::{ConsumerRecord, RecordHeader, TopicPartition};
 use ottla_sql_formats::Part;
 
 use crate::cluster::{Cluster, OffsetRanges, POLL_TIMEOUT, count_offsets};
-use crate::confinement::Confinement;
 use crate::worker::{Progress, Worker};
 
 /// A partition is paused at this many buffered bytes, until the others catch up.
@@ -105,10 +104,9 @@ impl PartitionBuffer {
         self.waiting.is_empty() && !self.is_fetched()
     }
 
-    fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool, confinement: &Confinement) {
+    fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool) {
         let record = &lent.record;
-        let [key, value] = confinement.masked(&self.topic, record.key, record.value);
-        let (key, value) = (key.as_deref().or(record.key), value.as_deref().or(record.value));
+        let (key, value) = (record.key, record.value);
         if self.front > self.bytes.len() / 4 {
             self.bytes.drain(..std::mem::take(&mut self.front));
         }
@@ -238,7 +236,7 @@ impl<'a> MergeReader<'a> {
                     index = found;
                 }
                 if lent.record.offset < lanes[index].span.end {
-                    lanes[index].push(lent, keeps_headers, &self.cluster.confinement);
+                    lanes[index].push(lent, keeps_headers);
                 }
             };
             self.cluster.consumer.poll_visit(POLL_TIMEOUT, visit).await?;

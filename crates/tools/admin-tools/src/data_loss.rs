@@ -8,8 +8,6 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::topic_owner::TopicOwner;
-
 /// Returns whether a config change may delete currently retained records. `old` is `None` if
 /// unknown; `new` is `None` if the config is being removed.
 fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
@@ -48,7 +46,7 @@ pub(crate) fn can_prompt(session: &Session, options: &Options) -> bool {
 pub(crate) async fn warn_internal_topics(session: &mut Session, admin: &Admin, topics: &[String]) -> anyhow::Result<bool> {
     let mut has_warned = false;
     for topic in topics {
-        if let Some(keeper) = TopicOwner::detect(admin, topic).await? {
+        if let Some(keeper) = admin.topic_owner(topic).await? {
             session.warn(keeper.warning(topic));
             has_warned = true;
         }

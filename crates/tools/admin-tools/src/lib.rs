@@ -37,7 +37,6 @@ pub mod storage;
 pub mod streams_application_reset;
 pub mod streams_groups;
 pub mod tiered;
-pub mod topic_owner;
 mod topic_partitions;
 pub mod topics;
 pub mod transactions;

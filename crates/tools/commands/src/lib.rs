@@ -213,10 +213,6 @@ pub mod internal {
         pub use ottla_admin_tools::group_status::*;
     }
 
-    pub mod keeper {
-        pub use ottla_admin_tools::topic_owner::*;
-    }
-
     /// Like [`crate::ottla`], for an executable with a broker, which enables `ottla check
     /// --config`. `commit` is the Git commit or empty; it is passed in so that commits do not
     /// rebuild this crate.

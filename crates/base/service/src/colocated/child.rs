@@ -135,7 +135,11 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
             let _ = tokio::io::AsyncWriteExt::write_all(&mut answers, report.to_line().as_bytes()).await;
         }
     });
-    let starting = async { (colocated.start)(*started.await?).await.map_err(|problem| anyhow!(problem)) };
+    let starting = async {
+        let context: Box<ServiceContext> = started.await?;
+        ottla_wire::internal::topic_owner::set_colocated_topics(&context.sibling_topics);
+        (colocated.start)(*context).await.map_err(|problem| anyhow!(problem))
+    };
     let running = tokio::select! {
         running = starting => running?,
         _ = &mut stopped => return Ok(()),

@@ -88,7 +88,7 @@ impl ServiceCommand {
                 properties: map(&it["properties"], text),
                 in_container: it["inContainer"] == true,
                 siblings: map(&it["siblings"], text),
-                sibling_topics: list(&it["siblingTopics"]),
+                sibling_topics: map(&it["siblingTopics"], text),
                 token: it["token"].as_str().map(Secret::new),
             })),
             ("levels", levels) => ServiceCommand::Levels(map(&levels, |level| level.as_str().map(str::to_owned))),
@@ -116,7 +116,7 @@ impl Report {
             ("ready", it) => Report::Ready(ReadyInfo {
                 line: text(&it["line"]),
                 url: text(&it["url"]),
-                topics: list(&it["topics"]),
+                topics: map(&it["topics"], text),
                 token: it["token"].as_str().map(Secret::new),
             }),
             ("alive", loggers) => Report::Alive(list(&loggers)),

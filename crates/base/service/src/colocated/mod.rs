@@ -48,7 +48,7 @@ pub struct ServiceContext {
     /// The URLs of the services that have started before this one, by their names.
     pub siblings: Properties,
     /// The internal topics of the services that started earlier.
-    pub sibling_topics: Vec<String>,
+    pub sibling_topics: Properties,
     /// The token from [`ReadyInfo`], if the service is being restarted.
     pub token: Option<Secret>,
 }
@@ -109,8 +109,8 @@ pub struct ReadyInfo {
     pub line: String,
     /// The URL of the service's first listener.
     pub url: String,
-    /// The service's internal topics.
-    pub topics: Vec<String>,
+    /// The service's internal topics, each with the config key that names it.
+    pub topics: Properties,
     /// The access token in its URL, which must stay valid across restarts.
     pub token: Option<Secret>,
 }

@@ -36,6 +36,7 @@ pub mod suggest;
 pub(crate) mod sync;
 pub mod text;
 pub mod topic_name;
+pub(crate) mod topic_owner;
 pub mod topic_partition;
 pub mod uuid;
 pub(crate) mod validation_configs;

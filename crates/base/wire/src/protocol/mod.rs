@@ -12,7 +12,6 @@ pub mod codec;
 pub mod compression;
 pub(crate) mod config_def;
 pub mod config_type;
-pub(crate) mod connect_records;
 pub mod error_code;
 pub mod frame;
 pub mod messages;

@@ -104,8 +104,12 @@ impl JavaWorkers {
         }
     }
 
-    pub(crate) fn topics(&self) -> Vec<String> {
-        self.child().into_iter().flat_map(|child| [child.configs.name.clone(), child.statuses.name.clone()]).collect()
+    pub(crate) fn topics(&self) -> Vec<(String, String)> {
+        self.child()
+            .into_iter()
+            .flat_map(|child| [(&child.configs, "config.storage.topic"), (&child.statuses, "status.storage.topic")])
+            .map(|(topic, key)| (topic.name.clone(), key.to_owned()))
+            .collect()
     }
 
     /// Returns the converter keys whose defaults may differ on the Java workers.

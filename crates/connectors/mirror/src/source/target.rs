@@ -267,6 +267,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_default_config_topic_is_mirrored_only_on_request() {
+        for (key, value, is_copied) in [("topics", ".*", false), ("topics", ".*-configs", true), ("topics.exclude", "x", true)] {
+            let properties = [("source.cluster.alias", "A"), (key, value)].map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
+            assert_eq!((flow.copies("ottla-connect-configs"), flow.copies("connect-configs")), (is_copied, true), "{key}={value}");
+        }
+    }
+
+    #[test]
     fn schema_validation_configs_are_not_mirrored() {
         let properties = [("source.cluster.alias".to_owned(), "A".to_owned())];
         let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();

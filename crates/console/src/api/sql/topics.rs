@@ -1,13 +1,12 @@
 //! Runs ad-hoc queries directly on topics, inside the console process.
 //!
-//! Invariant: a query uses the user's credentials, and sees only redacted records.
+//! Invariant: a query uses the user's credentials, and cannot read the secrets of services.
 //! Invariant: all resources that a query shares with the console or a broker are limited.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_client::Admin;
@@ -24,7 +23,6 @@ use super::statements::{ScriptStatement, described_topic, to_problem};
 use crate::call::{ApiCall, EventStream};
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result};
-use crate::records::secrets::redacted_parts;
 
 const MAX_MEMORY_BYTES: usize = 128 << 20;
 const MAX_WRITTEN_BYTES: u64 = 2 << 30;
@@ -42,7 +40,6 @@ pub(super) struct Reader<'a> {
     /// `None` only during `drop`.
     topics: Option<Topics>,
     turn: Option<QueryPermit>,
-    has_hidden: Arc<AtomicBool>,
 }
 
 impl<'a> Reader<'a> {
@@ -50,14 +47,9 @@ impl<'a> Reader<'a> {
         let consumer = call.clients().consumer().await?;
         let registry = call.clients().registry().ok().map(|it| HttpRegistry::on_runtime(it.clone(), Handle::current()));
         let registry = registry.map(|it| Arc::new(it) as Arc<dyn SchemaRegistry>);
-        let has_hidden = Arc::new(AtomicBool::new(false));
-        let notes_hiding = Arc::clone(&has_hidden);
-        let mask = move |topic: &str, key: &[u8], value: &[u8]| {
-            redacted_parts(topic, key, value).inspect(|_| notes_hiding.store(true, Ordering::Relaxed))
-        };
-        let confinement = Confinement { mask: Some(Box::new(mask)), max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: true };
+        let confinement = Confinement { protects_secrets: true, max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: true };
         let topics = Topics::with_confinement(Admin::new(consumer.cluster().clone()), consumer, registry, MAX_MEMORY_BYTES, confinement);
-        Ok(Reader { call, topics: Some(topics.map_err(|error| to_problem(&error, ""))?), turn: None, has_hidden })
+        Ok(Reader { call, topics: Some(topics.map_err(|error| to_problem(&error, ""))?), turn: None })
     }
 
     pub(super) fn topics(&self) -> &Topics {
@@ -107,9 +99,6 @@ impl<'a> Reader<'a> {
             }
         };
         let mut answer = answer.into_inner();
-        if self.has_hidden.load(Ordering::Relaxed) {
-            answer.warn("some records belong to Connect or SQL, so the query saw [hidden] instead of their secrets");
-        }
         drop(self);
         answer.send(events, outcome.is_ok()).await?;
         outcome

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_log::metadata::config::ConfigError;
 use ottla_wire::common::pattern::Pattern;
+use ottla_wire::internal::topic_owner::may_be_connect_configs;
 
 const ENABLE: &str = "remote.backup.enable";
 const INTERVAL_MS: &str = "remote.backup.interval.ms";
@@ -54,12 +55,6 @@ impl BackupConfig {
     /// Returns whether a topic may only be backed up encrypted. `exists` checks for a topic by
     /// name.
     pub fn is_secret(&self, topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
-        self.secret_topics.is_match(topic).unwrap_or(true) || (self.has_default_topics && is_connect_config_topic(topic, exists))
+        self.secret_topics.is_match(topic).unwrap_or(true) || (self.has_default_topics && may_be_connect_configs(topic, exists))
     }
-}
-
-/// Recognizes Connect's config topic by its two siblings, all named after `group.id` by default.
-fn is_connect_config_topic(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
-    let Some((stem, "" | "s" | "-java" | "s-java")) = topic.rsplit_once("config") else { return false };
-    [["offsets", "offset"], ["status", "statuses"]].iter().all(|words| words.iter().any(|word| exists(&format!("{stem}{word}"))))
 }

@@ -29,10 +29,10 @@ use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, Results, TopicPart
 use ottla_client::{ClientConfig, ClientError};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
+use ottla_wire::internal::topic_owner::TopicOwner;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{data_loss, units};
-use crate::topic_owner::TopicOwner;
 use describe::{PartitionDescription, Reassignment, TopicDescription, TopicListing};
 use options::{Action, Request};
 

@@ -10,9 +10,9 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 use ottla_cli::{connect, select};
+use ottla_wire::internal::topic_owner::TopicOwner;
 
 use super::cluster::{self, TopicState};
-use crate::topic_owner::TopicOwner;
 use crate::topics::candidates;
 
 pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
