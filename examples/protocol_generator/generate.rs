@@ -209,6 +209,12 @@ impl Context<'_> {
         if option { format!("Some({value})") } else { value }
     }
 
+    /// Returns whether the field's default is that of its Rust type.
+    fn has_rust_default(&self, field: &Field) -> bool {
+        let value = self.default_value(field);
+        ["None", "0", "0f64", "false", "Uuid::ZERO"].contains(&value.as_str()) || value.ends_with("::default()")
+    }
+
     fn is_default(&self, field: &Field) -> String {
         let name = format!("self.{}", to_snake_case(&field.name));
         let default = self.default_value(field);
@@ -254,6 +260,23 @@ impl Context<'_> {
         }
     }
 
+    /// Declares the variable `flexible`, if the code for the fields uses it.
+    fn declare_flexible(&self, out: &mut String, fields: &[Field]) {
+        let flexible = self.flexible();
+        if !is_constant(&flexible) || fields.iter().any(|field| self.untagged(field) && !field.never_flexible && has_length(&field.type_)) {
+            let _ = writeln!(out, "        let flexible = {flexible};");
+        }
+    }
+
+    /// Returns the text before and after code that runs only in flexible versions, if there are any.
+    fn flexible_block(&self) -> Option<(&'static str, &'static str)> {
+        match self.flexible().as_str() {
+            "false" => None,
+            "true" => Some(("", "")),
+            _ => Some(("        if flexible {\n", "        }\n")),
+        }
+    }
+
     fn structure(&self, out: &mut String, name: &str, fields: &[Field], top: bool) {
         if top {
             let _ =
@@ -261,7 +284,9 @@ impl Context<'_> {
         } else {
             let _ = writeln!(out, "/// A part of [`{}`].", self.message.name);
         }
-        let _ = writeln!(out, "#[derive(Debug, Clone, PartialEq)]\npub struct {name} {{");
+        let derives_default = fields.iter().all(|field| self.has_rust_default(field));
+        let default = if derives_default { ", Default" } else { "" };
+        let _ = writeln!(out, "#[derive(Debug, Clone{default}, PartialEq)]\npub struct {name} {{");
         for field in fields {
             let type_ = self.rust_type(&field.type_);
             let type_ = if self.is_option(field) { format!("Option<{type_}>") } else { type_ };
@@ -269,11 +294,13 @@ impl Context<'_> {
         }
         out.push_str("    pub unknown_tagged_fields: TaggedFields,\n}\n\n");
 
-        let _ = writeln!(out, "impl Default for {name} {{\n    fn default() -> {name} {{\n        {name} {{");
-        for field in fields {
-            let _ = writeln!(out, "            {}: {},", to_snake_case(&field.name), self.default_value(field));
+        if !derives_default {
+            let _ = writeln!(out, "impl Default for {name} {{\n    fn default() -> {name} {{\n        {name} {{");
+            for field in fields {
+                let _ = writeln!(out, "            {}: {},", to_snake_case(&field.name), self.default_value(field));
+            }
+            out.push_str("            unknown_tagged_fields: TaggedFields::default(),\n        }\n    }\n}\n\n");
         }
-        out.push_str("            unknown_tagged_fields: TaggedFields::default(),\n        }\n    }\n}\n\n");
 
         if top {
             let _ = writeln!(
@@ -311,10 +338,7 @@ impl Context<'_> {
         if top {
             out.push_str("        if !Self::VERSIONS.contains(version) {\n            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });\n        }\n");
         }
-        let needs_flexible = flexible != "false" || fields.iter().any(|field| has_length(&field.type_));
-        if needs_flexible {
-            let _ = writeln!(out, "        let flexible = {flexible};");
-        }
+        self.declare_flexible(out, fields);
         out.push_str("        let mut this = Self::default();\n");
         for field in fields.iter().filter(|field| self.untagged(field)) {
             let read = self.read(field, "reader", "flexible", true);
@@ -328,8 +352,8 @@ impl Context<'_> {
                 }
             }
         }
-        if flexible != "false" {
-            out.push_str("        if flexible {\n");
+        if let Some((open, close)) = self.flexible_block() {
+            out.push_str(open);
             let tagged: Vec<&Field> = fields.iter().filter(|field| field.tag.is_some()).collect();
             if tagged.is_empty() {
                 out.push_str("            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;\n");
@@ -349,7 +373,7 @@ impl Context<'_> {
                 }
                 out.push_str("                    _ => return Ok(false),\n                }\n                Ok(true)\n            })?;\n");
             }
-            out.push_str("        }\n");
+            out.push_str(close);
         }
         out.push_str("        Ok(this)\n    }\n\n");
     }
@@ -446,9 +470,7 @@ impl Context<'_> {
         if top {
             out.push_str("        if !Self::VERSIONS.contains(version) {\n            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });\n        }\n");
         }
-        if flexible != "false" || fields.iter().any(|field| has_length(&field.type_)) {
-            let _ = writeln!(out, "        let flexible = {flexible};");
-        }
+        self.declare_flexible(out, fields);
         for field in fields {
             let name = to_snake_case(&field.name);
             if self.untagged(field) {
@@ -470,10 +492,10 @@ impl Context<'_> {
                 );
             }
         }
-        if flexible != "false" {
+        if let Some((open, close)) = self.flexible_block() {
             let mut tagged: Vec<&Field> = fields.iter().filter(|field| field.tag.is_some()).collect();
             tagged.sort_by_key(|field| field.tag.map(|(tag, _)| tag));
-            out.push_str("        if flexible {\n");
+            out.push_str(open);
             if tagged.is_empty() {
                 out.push_str("            writer.tagged_fields(&[], &self.unknown_tagged_fields);\n");
             } else {
@@ -490,7 +512,7 @@ impl Context<'_> {
                 }
                 out.push_str("            writer.tagged_fields(&fields, &self.unknown_tagged_fields);\n");
             }
-            out.push_str("        }\n");
+            out.push_str(close);
         }
         out.push_str("        Ok(())\n    }\n\n");
     }
@@ -514,8 +536,8 @@ impl Context<'_> {
             Type::Bytes => format!("        writer.nullable_bytes({flexible}, {value}.as_ref())?;\n"),
             Type::Records => format!("        writer.nullable_records({flexible}, {value}.as_ref())?;\n"),
             Type::Array(element) => {
-                let inner = self.write_value(element, "element", flexible, true);
-                format!("        writer.nullable_array({flexible}, {value}.as_deref(), |writer, element| {{\n{inner}Ok(()) }})?;\n")
+                let inner = self.write_element(element, flexible);
+                format!("        writer.nullable_array({flexible}, {value}.as_deref(), |writer, element| {inner})?;\n")
             }
             Type::Struct(_) => {
                 let (absent, present) =
@@ -529,6 +551,12 @@ impl Context<'_> {
         guard + &write
     }
 
+    /// Returns an expression that writes an array's element and evaluates to a `Result`.
+    fn write_element(&self, element: &Type, flexible: &str) -> String {
+        let statement = self.write_value(element, "element", flexible, true);
+        statement.trim().strip_suffix("?;").map(str::to_owned).unwrap_or(format!("{{\n{statement}Ok(()) }}"))
+    }
+
     fn write_value(&self, type_: &Type, value: &str, flexible: &str, by_reference: bool) -> String {
         let star = if by_reference { "*" } else { "" };
         let ampersand = if by_reference { "" } else { "&" };
@@ -539,8 +567,8 @@ impl Context<'_> {
             Type::Records => format!("        writer.records({flexible}, {ampersand}{value})?;\n"),
             Type::Struct(_) => format!("        {value}.encode(writer, version)?;\n"),
             Type::Array(element) => {
-                let inner = self.write_value(element, "element", flexible, true);
-                format!("        writer.array({flexible}, {ampersand}{value}, |writer, element| {{\n{inner}Ok(()) }})?;\n")
+                let inner = self.write_element(element, flexible);
+                format!("        writer.array({flexible}, {ampersand}{value}, |writer, element| {inner})?;\n")
             }
         }
     }

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AbortTransactionRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AbortTransactionRecord {
     pub reason: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AbortTransactionRecord {
-    fn default() -> AbortTransactionRecord {
-        AbortTransactionRecord { reason: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for AbortTransactionRecord {
@@ -25,17 +19,14 @@ impl Message for AbortTransactionRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.reason = reader.nullable_string(true)?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.reason = reader.nullable_string(true)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -43,17 +34,14 @@ impl Message for AbortTransactionRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.reason.is_none()) {
-                fields.push(tagged(0, |writer| {
-                    writer.nullable_string(true, self.reason.as_deref())?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.reason.is_none()) {
+            fields.push(tagged(0, |writer| {
+                writer.nullable_string(true, self.reason.as_deref())?;
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AbortedTxn` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AbortedTxn {
     pub producer_id: i64,
     pub first_offset: i64,
     pub last_offset: i64,
     pub last_stable_offset: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AbortedTxn {
-    fn default() -> AbortedTxn {
-        AbortedTxn {
-            producer_id: 0,
-            first_offset: 0,
-            last_offset: 0,
-            last_stable_offset: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AbortedTxn {

@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AccessControlEntryRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessControlEntryRecord {
     pub id: Uuid,
     pub resource_type: i8,
@@ -16,22 +16,6 @@ pub struct AccessControlEntryRecord {
     pub operation: i8,
     pub permission_type: i8,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AccessControlEntryRecord {
-    fn default() -> AccessControlEntryRecord {
-        AccessControlEntryRecord {
-            id: Uuid::ZERO,
-            resource_type: 0,
-            resource_name: String::default(),
-            pattern_type: 0,
-            principal: String::default(),
-            host: String::default(),
-            operation: 0,
-            permission_type: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AccessControlEntryRecord {
@@ -53,9 +37,7 @@ impl Message for AccessControlEntryRecord {
         this.host = reader.string(flexible, "host")?;
         this.operation = reader.i8()?;
         this.permission_type = reader.i8()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -72,9 +54,7 @@ impl Message for AccessControlEntryRecord {
         writer.string(flexible, &self.host)?;
         writer.i8(self.operation);
         writer.i8(self.permission_type);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

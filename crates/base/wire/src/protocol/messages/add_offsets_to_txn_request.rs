@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AddOffsetsToTxnRequest` of Kafka's protocol, versions 0 to 4.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddOffsetsToTxnRequest {
     pub transactional_id: String,
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub group_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddOffsetsToTxnRequest {
-    fn default() -> AddOffsetsToTxnRequest {
-        AddOffsetsToTxnRequest {
-            transactional_id: String::default(),
-            producer_id: 0,
-            producer_epoch: 0,
-            group_id: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AddOffsetsToTxnRequest {

@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AddOffsetsToTxnResponse` of Kafka's protocol, versions 0 to 4.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddOffsetsToTxnResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddOffsetsToTxnResponse {
-    fn default() -> AddOffsetsToTxnResponse {
-        AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for AddOffsetsToTxnResponse {

@@ -4,7 +4,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AddPartitionsToTxnRequest` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddPartitionsToTxnRequest {
     pub transactions: Vec<AddPartitionsToTxnTransaction>,
     pub v3_and_below_transactional_id: String,
@@ -12,19 +12,6 @@ pub struct AddPartitionsToTxnRequest {
     pub v3_and_below_producer_epoch: i16,
     pub v3_and_below_topics: Vec<AddPartitionsToTxnTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddPartitionsToTxnRequest {
-    fn default() -> AddPartitionsToTxnRequest {
-        AddPartitionsToTxnRequest {
-            transactions: Vec::<AddPartitionsToTxnTransaction>::default(),
-            v3_and_below_transactional_id: String::default(),
-            v3_and_below_producer_id: 0,
-            v3_and_below_producer_epoch: 0,
-            v3_and_below_topics: Vec::<AddPartitionsToTxnTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AddPartitionsToTxnRequest {
@@ -66,10 +53,7 @@ impl Message for AddPartitionsToTxnRequest {
         }
         let flexible = version >= 3;
         if version >= 4 {
-            writer.array(flexible, &self.transactions, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.transactions, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 4) && !(self.transactions.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "transactions", version });
@@ -93,10 +77,7 @@ impl Message for AddPartitionsToTxnRequest {
             return Err(EncodeError::FieldNotInVersion { field: "v3_and_below_producer_epoch", version });
         }
         if version <= 3 {
-            writer.array(flexible, &self.v3_and_below_topics, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.v3_and_below_topics, |writer, element| element.encode(writer, version))?;
         }
         if !(version <= 3) && !(self.v3_and_below_topics.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "v3_and_below_topics", version });
@@ -130,21 +111,11 @@ impl Message for AddPartitionsToTxnRequest {
 }
 
 /// A part of [`AddPartitionsToTxnRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddPartitionsToTxnTopic {
     pub name: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddPartitionsToTxnTopic {
-    fn default() -> AddPartitionsToTxnTopic {
-        AddPartitionsToTxnTopic {
-            name: String::default(),
-            partitions: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AddPartitionsToTxnTopic {
@@ -182,7 +153,7 @@ impl AddPartitionsToTxnTopic {
 }
 
 /// A part of [`AddPartitionsToTxnRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddPartitionsToTxnTransaction {
     pub transactional_id: String,
     pub producer_id: i64,
@@ -190,19 +161,6 @@ pub struct AddPartitionsToTxnTransaction {
     pub verify_only: bool,
     pub topics: Vec<AddPartitionsToTxnTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddPartitionsToTxnTransaction {
-    fn default() -> AddPartitionsToTxnTransaction {
-        AddPartitionsToTxnTransaction {
-            transactional_id: String::default(),
-            producer_id: 0,
-            producer_epoch: 0,
-            verify_only: false,
-            topics: Vec::<AddPartitionsToTxnTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AddPartitionsToTxnTransaction {
@@ -257,10 +215,7 @@ impl AddPartitionsToTxnTransaction {
             return Err(EncodeError::FieldNotInVersion { field: "verify_only", version });
         }
         if version >= 4 {
-            writer.array(flexible, &self.topics, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 4) && !(self.topics.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "topics", version });

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AddPartitionsToTxnResponse` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddPartitionsToTxnResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub results_by_transaction: Vec<AddPartitionsToTxnResult>,
     pub results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddPartitionsToTxnResponse {
-    fn default() -> AddPartitionsToTxnResponse {
-        AddPartitionsToTxnResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            results_by_transaction: Vec::<AddPartitionsToTxnResult>::default(),
-            results_by_topic_v3_and_below: Vec::<AddPartitionsToTxnTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AddPartitionsToTxnResponse {
@@ -64,19 +52,13 @@ impl Message for AddPartitionsToTxnResponse {
             writer.i16(self.error_code);
         }
         if version >= 4 {
-            writer.array(flexible, &self.results_by_transaction, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.results_by_transaction, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 4) && !(self.results_by_transaction.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "results_by_transaction", version });
         }
         if version <= 3 {
-            writer.array(flexible, &self.results_by_topic_v3_and_below, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.results_by_topic_v3_and_below, |writer, element| element.encode(writer, version))?;
         }
         if !(version <= 3) && !(self.results_by_topic_v3_and_below.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "results_by_topic_v3_and_below", version });
@@ -126,17 +108,11 @@ impl Message for AddPartitionsToTxnResponse {
 }
 
 /// A part of [`AddPartitionsToTxnResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddPartitionsToTxnPartitionResult {
     pub partition_index: i32,
     pub partition_error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddPartitionsToTxnPartitionResult {
-    fn default() -> AddPartitionsToTxnPartitionResult {
-        AddPartitionsToTxnPartitionResult { partition_index: 0, partition_error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl AddPartitionsToTxnPartitionResult {
@@ -175,21 +151,11 @@ impl AddPartitionsToTxnPartitionResult {
 }
 
 /// A part of [`AddPartitionsToTxnResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddPartitionsToTxnResult {
     pub transactional_id: String,
     pub topic_results: Vec<AddPartitionsToTxnTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddPartitionsToTxnResult {
-    fn default() -> AddPartitionsToTxnResult {
-        AddPartitionsToTxnResult {
-            transactional_id: String::default(),
-            topic_results: Vec::<AddPartitionsToTxnTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AddPartitionsToTxnResult {
@@ -218,10 +184,7 @@ impl AddPartitionsToTxnResult {
             return Err(EncodeError::FieldNotInVersion { field: "transactional_id", version });
         }
         if version >= 4 {
-            writer.array(flexible, &self.topic_results, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.topic_results, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 4) && !(self.topic_results.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "topic_results", version });
@@ -252,21 +215,11 @@ impl AddPartitionsToTxnResult {
 }
 
 /// A part of [`AddPartitionsToTxnResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AddPartitionsToTxnTopicResult {
     pub name: String,
     pub results_by_partition: Vec<AddPartitionsToTxnPartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AddPartitionsToTxnTopicResult {
-    fn default() -> AddPartitionsToTxnTopicResult {
-        AddPartitionsToTxnTopicResult {
-            name: String::default(),
-            results_by_partition: Vec::<AddPartitionsToTxnPartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AddPartitionsToTxnTopicResult {
@@ -285,10 +238,7 @@ impl AddPartitionsToTxnTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.results_by_partition, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.results_by_partition, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -49,9 +49,7 @@ impl Message for AddRaftVoterRequest {
         if version >= 1 {
             this.ack_when_committed = reader.bool()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -64,19 +62,14 @@ impl Message for AddRaftVoterRequest {
         writer.i32(self.timeout_ms);
         writer.i32(self.voter_id);
         writer.uuid(self.voter_directory_id);
-        writer.array(flexible, &self.listeners, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
         if version >= 1 {
             writer.bool(self.ack_when_committed);
         }
         if !(version >= 1) && !(self.ack_when_committed) {
             return Err(EncodeError::FieldNotInVersion { field: "ack_when_committed", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -96,18 +89,12 @@ impl Message for AddRaftVoterRequest {
 }
 
 /// A part of [`AddRaftVoterRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Listener {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Listener {
-    fn default() -> Listener {
-        Listener { name: String::default(), host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Listener {
@@ -117,9 +104,7 @@ impl Listener {
         this.name = reader.string(flexible, "name")?;
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -128,9 +113,7 @@ impl Listener {
         writer.string(flexible, &self.name)?;
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AllocateProducerIdsResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AllocateProducerIdsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub producer_id_start: i64,
     pub producer_id_len: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AllocateProducerIdsResponse {
-    fn default() -> AllocateProducerIdsResponse {
-        AllocateProducerIdsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            producer_id_start: 0,
-            producer_id_len: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AllocateProducerIdsResponse {
@@ -34,15 +22,12 @@ impl Message for AllocateProducerIdsResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.producer_id_start = reader.i64()?;
         this.producer_id_len = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -50,14 +35,11 @@ impl Message for AllocateProducerIdsResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.i64(self.producer_id_start);
         writer.i32(self.producer_id_len);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

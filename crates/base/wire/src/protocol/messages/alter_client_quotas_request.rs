@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AlterClientQuotasRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterClientQuotasRequest {
     pub entries: Vec<EntryData>,
     pub validate_only: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterClientQuotasRequest {
-    fn default() -> AlterClientQuotasRequest {
-        AlterClientQuotasRequest {
-            entries: Vec::<EntryData>::default(),
-            validate_only: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AlterClientQuotasRequest {
@@ -45,10 +35,7 @@ impl Message for AlterClientQuotasRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 1;
-        writer.array(flexible, &self.entries, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.entries, |writer, element| element.encode(writer, version))?;
         writer.bool(self.validate_only);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -111,17 +98,11 @@ impl EntityData {
 }
 
 /// A part of [`AlterClientQuotasRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct EntryData {
     pub entity: Vec<EntityData>,
     pub ops: Vec<OpData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for EntryData {
-    fn default() -> EntryData {
-        EntryData { entity: Vec::<EntityData>::default(), ops: Vec::<OpData>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl EntryData {
@@ -138,14 +119,8 @@ impl EntryData {
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
-        writer.array(flexible, &self.entity, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.ops, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.ops, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -162,18 +137,12 @@ impl EntryData {
 }
 
 /// A part of [`AlterClientQuotasRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OpData {
     pub key: String,
     pub value: f64,
     pub remove: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OpData {
-    fn default() -> OpData {
-        OpData { key: String::default(), value: 0f64, remove: false, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl OpData {

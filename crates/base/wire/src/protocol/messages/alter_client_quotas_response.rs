@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AlterClientQuotasResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterClientQuotasResponse {
     pub throttle_time_ms: i32,
     pub entries: Vec<EntryData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterClientQuotasResponse {
-    fn default() -> AlterClientQuotasResponse {
-        AlterClientQuotasResponse {
-            throttle_time_ms: 0,
-            entries: Vec::<EntryData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AlterClientQuotasResponse {
@@ -46,10 +36,7 @@ impl Message for AlterClientQuotasResponse {
         }
         let flexible = version >= 1;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.entries, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.entries, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -161,10 +148,7 @@ impl EntryData {
         let flexible = version >= 1;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.entity, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AlterConfigsRequest` of Kafka's protocol, versions 0 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterConfigsRequest {
     pub resources: Vec<AlterConfigsResource>,
     pub validate_only: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterConfigsRequest {
-    fn default() -> AlterConfigsRequest {
-        AlterConfigsRequest {
-            resources: Vec::<AlterConfigsResource>::default(),
-            validate_only: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AlterConfigsRequest {
@@ -45,10 +35,7 @@ impl Message for AlterConfigsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.resources, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.resources, |writer, element| element.encode(writer, version))?;
         writer.bool(self.validate_only);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -66,23 +53,12 @@ impl Message for AlterConfigsRequest {
 }
 
 /// A part of [`AlterConfigsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterConfigsResource {
     pub resource_type: i8,
     pub resource_name: String,
     pub configs: Vec<AlterableConfig>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterConfigsResource {
-    fn default() -> AlterConfigsResource {
-        AlterConfigsResource {
-            resource_type: 0,
-            resource_name: String::default(),
-            configs: Vec::<AlterableConfig>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AlterConfigsResource {
@@ -102,10 +78,7 @@ impl AlterConfigsResource {
         let flexible = version >= 2;
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
-        writer.array(flexible, &self.configs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.configs, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -39,9 +39,7 @@ impl Message for AlterPartitionReassignmentsRequest {
             this.allow_replication_factor_change = reader.bool()?;
         }
         this.topics = reader.array(flexible, "topics", |reader| ReassignableTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -57,13 +55,8 @@ impl Message for AlterPartitionReassignmentsRequest {
         if !(version >= 1) && !(self.allow_replication_factor_change) {
             return Err(EncodeError::FieldNotInVersion { field: "allow_replication_factor_change", version });
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -80,17 +73,11 @@ impl Message for AlterPartitionReassignmentsRequest {
 }
 
 /// A part of [`AlterPartitionReassignmentsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReassignablePartition {
     pub partition_index: i32,
     pub replicas: Option<Vec<i32>>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReassignablePartition {
-    fn default() -> ReassignablePartition {
-        ReassignablePartition { partition_index: 0, replicas: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ReassignablePartition {
@@ -99,9 +86,7 @@ impl ReassignablePartition {
         let mut this = Self::default();
         this.partition_index = reader.i32()?;
         this.replicas = reader.nullable_array(flexible, |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -112,9 +97,7 @@ impl ReassignablePartition {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -131,21 +114,11 @@ impl ReassignablePartition {
 }
 
 /// A part of [`AlterPartitionReassignmentsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReassignableTopic {
     pub name: String,
     pub partitions: Vec<ReassignablePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReassignableTopic {
-    fn default() -> ReassignableTopic {
-        ReassignableTopic {
-            name: String::default(),
-            partitions: Vec::<ReassignablePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ReassignableTopic {
@@ -154,22 +127,15 @@ impl ReassignableTopic {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| ReassignablePartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -45,9 +45,7 @@ impl Message for AlterPartitionReassignmentsResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.responses = reader.array(flexible, "responses", |reader| ReassignableTopicResponse::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -62,13 +60,8 @@ impl Message for AlterPartitionReassignmentsResponse {
         }
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -128,9 +121,7 @@ impl ReassignablePartitionResponse {
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -139,9 +130,7 @@ impl ReassignablePartitionResponse {
         writer.i32(self.partition_index);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -160,21 +149,11 @@ impl ReassignablePartitionResponse {
 }
 
 /// A part of [`AlterPartitionReassignmentsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReassignableTopicResponse {
     pub name: String,
     pub partitions: Vec<ReassignablePartitionResponse>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReassignableTopicResponse {
-    fn default() -> ReassignableTopicResponse {
-        ReassignableTopicResponse {
-            name: String::default(),
-            partitions: Vec::<ReassignablePartitionResponse>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ReassignableTopicResponse {
@@ -183,22 +162,15 @@ impl ReassignableTopicResponse {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| ReassignablePartitionResponse::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

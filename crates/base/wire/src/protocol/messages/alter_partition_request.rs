@@ -38,9 +38,7 @@ impl Message for AlterPartitionRequest {
         this.broker_id = reader.i32()?;
         this.broker_epoch = reader.i64()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,13 +49,8 @@ impl Message for AlterPartitionRequest {
         let flexible = true;
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -87,7 +80,6 @@ impl Default for BrokerState {
 
 impl BrokerState {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         if version >= 3 {
             this.broker_id = reader.i32()?;
@@ -95,14 +87,11 @@ impl BrokerState {
         if version >= 3 {
             this.broker_epoch = reader.i64()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         if version >= 3 {
             writer.i32(self.broker_id);
         }
@@ -115,9 +104,7 @@ impl BrokerState {
         if !(version >= 3) && !(self.broker_epoch == -1) {
             return Err(EncodeError::FieldNotInVersion { field: "broker_epoch", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -135,7 +122,7 @@ impl BrokerState {
 }
 
 /// A part of [`AlterPartitionRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub leader_epoch: i32,
@@ -144,20 +131,6 @@ pub struct PartitionData {
     pub leader_recovery_state: i8,
     pub partition_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData {
-            partition_index: 0,
-            leader_epoch: 0,
-            new_isr: Vec::<i32>::default(),
-            new_isr_with_epochs: Vec::<BrokerState>::default(),
-            leader_recovery_state: 0,
-            partition_epoch: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionData {
@@ -174,9 +147,7 @@ impl PartitionData {
         }
         this.leader_recovery_state = reader.i8()?;
         this.partition_epoch = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -194,19 +165,14 @@ impl PartitionData {
             return Err(EncodeError::FieldNotInVersion { field: "new_isr", version });
         }
         if version >= 3 {
-            writer.array(flexible, &self.new_isr_with_epochs, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.new_isr_with_epochs, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 3) && !(self.new_isr_with_epochs.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "new_isr_with_epochs", version });
         }
         writer.i8(self.leader_recovery_state);
         writer.i32(self.partition_epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -228,17 +194,11 @@ impl PartitionData {
 }
 
 /// A part of [`AlterPartitionRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData { topic_id: Uuid::ZERO, partitions: Vec::<PartitionData>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicData {
@@ -247,22 +207,15 @@ impl TopicData {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

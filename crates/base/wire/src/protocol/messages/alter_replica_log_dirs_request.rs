@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AlterReplicaLogDirsRequest` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterReplicaLogDirsRequest {
     pub dirs: Vec<AlterReplicaLogDir>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterReplicaLogDirsRequest {
-    fn default() -> AlterReplicaLogDirsRequest {
-        AlterReplicaLogDirsRequest { dirs: Vec::<AlterReplicaLogDir>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for AlterReplicaLogDirsRequest {
@@ -39,10 +33,7 @@ impl Message for AlterReplicaLogDirsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.dirs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.dirs, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -58,21 +49,11 @@ impl Message for AlterReplicaLogDirsRequest {
 }
 
 /// A part of [`AlterReplicaLogDirsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterReplicaLogDir {
     pub path: String,
     pub topics: Vec<AlterReplicaLogDirTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterReplicaLogDir {
-    fn default() -> AlterReplicaLogDir {
-        AlterReplicaLogDir {
-            path: String::default(),
-            topics: Vec::<AlterReplicaLogDirTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AlterReplicaLogDir {
@@ -90,10 +71,7 @@ impl AlterReplicaLogDir {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.path)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -110,21 +88,11 @@ impl AlterReplicaLogDir {
 }
 
 /// A part of [`AlterReplicaLogDirsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterReplicaLogDirTopic {
     pub name: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterReplicaLogDirTopic {
-    fn default() -> AlterReplicaLogDirTopic {
-        AlterReplicaLogDirTopic {
-            name: String::default(),
-            partitions: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AlterReplicaLogDirTopic {

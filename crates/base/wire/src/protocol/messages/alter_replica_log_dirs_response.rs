@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AlterReplicaLogDirsResponse` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterReplicaLogDirsResponse {
     pub throttle_time_ms: i32,
     pub results: Vec<AlterReplicaLogDirTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterReplicaLogDirsResponse {
-    fn default() -> AlterReplicaLogDirsResponse {
-        AlterReplicaLogDirsResponse {
-            throttle_time_ms: 0,
-            results: Vec::<AlterReplicaLogDirTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AlterReplicaLogDirsResponse {
@@ -46,10 +36,7 @@ impl Message for AlterReplicaLogDirsResponse {
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -80,17 +67,11 @@ impl Message for AlterReplicaLogDirsResponse {
 }
 
 /// A part of [`AlterReplicaLogDirsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterReplicaLogDirPartitionResult {
     pub partition_index: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterReplicaLogDirPartitionResult {
-    fn default() -> AlterReplicaLogDirPartitionResult {
-        AlterReplicaLogDirPartitionResult { partition_index: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl AlterReplicaLogDirPartitionResult {
@@ -129,21 +110,11 @@ impl AlterReplicaLogDirPartitionResult {
 }
 
 /// A part of [`AlterReplicaLogDirsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterReplicaLogDirTopicResult {
     pub topic_name: String,
     pub partitions: Vec<AlterReplicaLogDirPartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterReplicaLogDirTopicResult {
-    fn default() -> AlterReplicaLogDirTopicResult {
-        AlterReplicaLogDirTopicResult {
-            topic_name: String::default(),
-            partitions: Vec::<AlterReplicaLogDirPartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AlterReplicaLogDirTopicResult {
@@ -161,10 +132,7 @@ impl AlterReplicaLogDirTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AlterShareGroupOffsetsRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterShareGroupOffsetsRequest {
     pub group_id: String,
     pub topics: Vec<AlterShareGroupOffsetsRequestTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterShareGroupOffsetsRequest {
-    fn default() -> AlterShareGroupOffsetsRequest {
-        AlterShareGroupOffsetsRequest {
-            group_id: String::default(),
-            topics: Vec::<AlterShareGroupOffsetsRequestTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AlterShareGroupOffsetsRequest {
@@ -34,9 +24,7 @@ impl Message for AlterShareGroupOffsetsRequest {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| AlterShareGroupOffsetsRequestTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -46,13 +34,8 @@ impl Message for AlterShareGroupOffsetsRequest {
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -66,38 +49,26 @@ impl Message for AlterShareGroupOffsetsRequest {
 }
 
 /// A part of [`AlterShareGroupOffsetsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterShareGroupOffsetsRequestPartition {
     pub partition_index: i32,
     pub start_offset: i64,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for AlterShareGroupOffsetsRequestPartition {
-    fn default() -> AlterShareGroupOffsetsRequestPartition {
-        AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl AlterShareGroupOffsetsRequestPartition {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition_index = reader.i32()?;
         this.start_offset = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition_index);
         writer.i64(self.start_offset);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -111,21 +82,11 @@ impl AlterShareGroupOffsetsRequestPartition {
 }
 
 /// A part of [`AlterShareGroupOffsetsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterShareGroupOffsetsRequestTopic {
     pub topic_name: String,
     pub partitions: Vec<AlterShareGroupOffsetsRequestPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterShareGroupOffsetsRequestTopic {
-    fn default() -> AlterShareGroupOffsetsRequestTopic {
-        AlterShareGroupOffsetsRequestTopic {
-            topic_name: String::default(),
-            partitions: Vec::<AlterShareGroupOffsetsRequestPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AlterShareGroupOffsetsRequestTopic {
@@ -134,22 +95,15 @@ impl AlterShareGroupOffsetsRequestTopic {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| AlterShareGroupOffsetsRequestPartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

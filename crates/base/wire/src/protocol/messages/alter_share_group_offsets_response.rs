@@ -5,25 +5,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AlterShareGroupOffsetsResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterShareGroupOffsetsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub responses: Vec<AlterShareGroupOffsetsResponseTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterShareGroupOffsetsResponse {
-    fn default() -> AlterShareGroupOffsetsResponse {
-        AlterShareGroupOffsetsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            error_message: None,
-            responses: Vec::<AlterShareGroupOffsetsResponseTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AlterShareGroupOffsetsResponse {
@@ -41,9 +29,7 @@ impl Message for AlterShareGroupOffsetsResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.responses = reader.array(flexible, "responses", |reader| AlterShareGroupOffsetsResponseTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -55,13 +41,8 @@ impl Message for AlterShareGroupOffsetsResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -92,23 +73,12 @@ impl Message for AlterShareGroupOffsetsResponse {
 }
 
 /// A part of [`AlterShareGroupOffsetsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterShareGroupOffsetsResponsePartition {
     pub partition_index: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterShareGroupOffsetsResponsePartition {
-    fn default() -> AlterShareGroupOffsetsResponsePartition {
-        AlterShareGroupOffsetsResponsePartition {
-            partition_index: 0,
-            error_code: 0,
-            error_message: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AlterShareGroupOffsetsResponsePartition {
@@ -118,9 +88,7 @@ impl AlterShareGroupOffsetsResponsePartition {
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -129,9 +97,7 @@ impl AlterShareGroupOffsetsResponsePartition {
         writer.i32(self.partition_index);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -150,23 +116,12 @@ impl AlterShareGroupOffsetsResponsePartition {
 }
 
 /// A part of [`AlterShareGroupOffsetsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterShareGroupOffsetsResponseTopic {
     pub topic_name: String,
     pub topic_id: Uuid,
     pub partitions: Vec<AlterShareGroupOffsetsResponsePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterShareGroupOffsetsResponseTopic {
-    fn default() -> AlterShareGroupOffsetsResponseTopic {
-        AlterShareGroupOffsetsResponseTopic {
-            topic_name: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<AlterShareGroupOffsetsResponsePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AlterShareGroupOffsetsResponseTopic {
@@ -177,9 +132,7 @@ impl AlterShareGroupOffsetsResponseTopic {
         this.topic_id = reader.uuid()?;
         this.partitions =
             reader.array(flexible, "partitions", |reader| AlterShareGroupOffsetsResponsePartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -187,13 +140,8 @@ impl AlterShareGroupOffsetsResponseTopic {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,21 +5,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `AlterUserScramCredentialsRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AlterUserScramCredentialsRequest {
     pub deletions: Vec<ScramCredentialDeletion>,
     pub upsertions: Vec<ScramCredentialUpsertion>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AlterUserScramCredentialsRequest {
-    fn default() -> AlterUserScramCredentialsRequest {
-        AlterUserScramCredentialsRequest {
-            deletions: Vec::<ScramCredentialDeletion>::default(),
-            upsertions: Vec::<ScramCredentialUpsertion>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AlterUserScramCredentialsRequest {
@@ -35,9 +25,7 @@ impl Message for AlterUserScramCredentialsRequest {
         let mut this = Self::default();
         this.deletions = reader.array(flexible, "deletions", |reader| ScramCredentialDeletion::decode(reader, version))?;
         this.upsertions = reader.array(flexible, "upsertions", |reader| ScramCredentialUpsertion::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -46,17 +34,9 @@ impl Message for AlterUserScramCredentialsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.deletions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.upsertions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.deletions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.upsertions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -70,17 +50,11 @@ impl Message for AlterUserScramCredentialsRequest {
 }
 
 /// A part of [`AlterUserScramCredentialsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ScramCredentialDeletion {
     pub name: String,
     pub mechanism: i8,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ScramCredentialDeletion {
-    fn default() -> ScramCredentialDeletion {
-        ScramCredentialDeletion { name: String::default(), mechanism: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ScramCredentialDeletion {
@@ -89,9 +63,7 @@ impl ScramCredentialDeletion {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.mechanism = reader.i8()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -99,9 +71,7 @@ impl ScramCredentialDeletion {
         let flexible = true;
         writer.string(flexible, &self.name)?;
         writer.i8(self.mechanism);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -115,7 +85,7 @@ impl ScramCredentialDeletion {
 }
 
 /// A part of [`AlterUserScramCredentialsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ScramCredentialUpsertion {
     pub name: String,
     pub mechanism: i8,
@@ -123,19 +93,6 @@ pub struct ScramCredentialUpsertion {
     pub salt: Bytes,
     pub salted_password: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ScramCredentialUpsertion {
-    fn default() -> ScramCredentialUpsertion {
-        ScramCredentialUpsertion {
-            name: String::default(),
-            mechanism: 0,
-            iterations: 0,
-            salt: Bytes::default(),
-            salted_password: Bytes::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ScramCredentialUpsertion {
@@ -147,9 +104,7 @@ impl ScramCredentialUpsertion {
         this.iterations = reader.i32()?;
         this.salt = reader.bytes(flexible, "salt")?;
         this.salted_password = reader.bytes(flexible, "salted_password")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -160,9 +115,7 @@ impl ScramCredentialUpsertion {
         writer.i32(self.iterations);
         writer.bytes(flexible, &self.salt)?;
         writer.bytes(flexible, &self.salted_password)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -74,10 +74,7 @@ impl Message for ApiVersionsResponse {
         }
         let flexible = version >= 3;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.api_keys, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.api_keys, |writer, element| element.encode(writer, version))?;
         if version >= 1 {
             writer.i32(self.throttle_time_ms);
         }
@@ -85,10 +82,7 @@ impl Message for ApiVersionsResponse {
             let mut fields = Vec::new();
             if version >= 3 && !(self.supported_features.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.supported_features, |writer, element| {
-                        element.encode(writer, version)?;
-                        Ok(())
-                    })?;
+                    writer.array(true, &self.supported_features, |writer, element| element.encode(writer, version))?;
                     Ok(())
                 })?);
             }
@@ -100,10 +94,7 @@ impl Message for ApiVersionsResponse {
             }
             if version >= 3 && !(self.finalized_features.is_empty()) {
                 fields.push(tagged(2, |writer| {
-                    writer.array(true, &self.finalized_features, |writer, element| {
-                        element.encode(writer, version)?;
-                        Ok(())
-                    })?;
+                    writer.array(true, &self.finalized_features, |writer, element| element.encode(writer, version))?;
                     Ok(())
                 })?);
             }
@@ -155,18 +146,12 @@ impl Message for ApiVersionsResponse {
 }
 
 /// A part of [`ApiVersionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ApiVersion {
     pub api_key: i16,
     pub min_version: i16,
     pub max_version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ApiVersion {
-    fn default() -> ApiVersion {
-        ApiVersion { api_key: 0, min_version: 0, max_version: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ApiVersion {
@@ -204,23 +189,12 @@ impl ApiVersion {
 }
 
 /// A part of [`ApiVersionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FinalizedFeatureKey {
     pub name: String,
     pub max_version_level: i16,
     pub min_version_level: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FinalizedFeatureKey {
-    fn default() -> FinalizedFeatureKey {
-        FinalizedFeatureKey {
-            name: String::default(),
-            max_version_level: 0,
-            min_version_level: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl FinalizedFeatureKey {
@@ -285,18 +259,12 @@ impl FinalizedFeatureKey {
 }
 
 /// A part of [`ApiVersionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SupportedFeatureKey {
     pub name: String,
     pub min_version: i16,
     pub max_version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SupportedFeatureKey {
-    fn default() -> SupportedFeatureKey {
-        SupportedFeatureKey { name: String::default(), min_version: 0, max_version: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl SupportedFeatureKey {

@@ -5,23 +5,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `AssignReplicasToDirsResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AssignReplicasToDirsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub directories: Vec<DirectoryData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AssignReplicasToDirsResponse {
-    fn default() -> AssignReplicasToDirsResponse {
-        AssignReplicasToDirsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            directories: Vec::<DirectoryData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for AssignReplicasToDirsResponse {
@@ -38,9 +27,7 @@ impl Message for AssignReplicasToDirsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.directories = reader.array(flexible, "directories", |reader| DirectoryData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,13 +38,8 @@ impl Message for AssignReplicasToDirsResponse {
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        writer.array(flexible, &self.directories, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.directories, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -87,17 +69,11 @@ impl Message for AssignReplicasToDirsResponse {
 }
 
 /// A part of [`AssignReplicasToDirsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DirectoryData {
     pub id: Uuid,
     pub topics: Vec<TopicData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DirectoryData {
-    fn default() -> DirectoryData {
-        DirectoryData { id: Uuid::ZERO, topics: Vec::<TopicData>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl DirectoryData {
@@ -106,22 +82,15 @@ impl DirectoryData {
         let mut this = Self::default();
         this.id = reader.uuid()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.id);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -141,38 +110,26 @@ impl DirectoryData {
 }
 
 /// A part of [`AssignReplicasToDirsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData { partition_index: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl PartitionData {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition_index);
         writer.i16(self.error_code);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -190,17 +147,11 @@ impl PartitionData {
 }
 
 /// A part of [`AssignReplicasToDirsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData { topic_id: Uuid::ZERO, partitions: Vec::<PartitionData>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicData {
@@ -209,22 +160,15 @@ impl TopicData {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -60,15 +60,9 @@ impl Message for BeginQuorumEpochRequest {
         if version >= 1 {
             writer.i32(self.voter_id);
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if version >= 1 {
-            writer.array(flexible, &self.leader_endpoints, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.leader_endpoints, |writer, element| element.encode(writer, version))?;
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -92,18 +86,12 @@ impl Message for BeginQuorumEpochRequest {
 }
 
 /// A part of [`BeginQuorumEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaderEndpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LeaderEndpoint {
-    fn default() -> LeaderEndpoint {
-        LeaderEndpoint { name: String::default(), host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl LeaderEndpoint {
@@ -168,25 +156,13 @@ impl LeaderEndpoint {
 }
 
 /// A part of [`BeginQuorumEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub voter_directory_id: Uuid,
     pub leader_id: i32,
     pub leader_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData {
-            partition_index: 0,
-            voter_directory_id: Uuid::ZERO,
-            leader_id: 0,
-            leader_epoch: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionData {
@@ -233,21 +209,11 @@ impl PartitionData {
 }
 
 /// A part of [`BeginQuorumEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic_name: String,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData {
-            topic_name: String::default(),
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicData {
@@ -265,10 +231,7 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

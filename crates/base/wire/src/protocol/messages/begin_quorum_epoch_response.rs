@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `BeginQuorumEpochResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct BeginQuorumEpochResponse {
     pub error_code: i16,
     pub topics: Vec<TopicData>,
     pub node_endpoints: Vec<NodeEndpoint>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for BeginQuorumEpochResponse {
-    fn default() -> BeginQuorumEpochResponse {
-        BeginQuorumEpochResponse {
-            error_code: 0,
-            topics: Vec::<TopicData>::default(),
-            node_endpoints: Vec::<NodeEndpoint>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for BeginQuorumEpochResponse {
@@ -56,10 +45,7 @@ impl Message for BeginQuorumEpochResponse {
         }
         let flexible = version >= 1;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if !(version >= 1) && !(self.node_endpoints.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
         }
@@ -67,10 +53,7 @@ impl Message for BeginQuorumEpochResponse {
             let mut fields = Vec::new();
             if version >= 1 && !(self.node_endpoints.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.node_endpoints, |writer, element| {
-                        element.encode(writer, version)?;
-                        Ok(())
-                    })?;
+                    writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
                     Ok(())
                 })?);
             }
@@ -99,18 +82,12 @@ impl Message for BeginQuorumEpochResponse {
 }
 
 /// A part of [`BeginQuorumEpochResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeEndpoint {
     pub node_id: i32,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for NodeEndpoint {
-    fn default() -> NodeEndpoint {
-        NodeEndpoint { node_id: 0, host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl NodeEndpoint {
@@ -175,19 +152,13 @@ impl NodeEndpoint {
 }
 
 /// A part of [`BeginQuorumEpochResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub error_code: i16,
     pub leader_id: i32,
     pub leader_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData { partition_index: 0, error_code: 0, leader_id: 0, leader_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl PartitionData {
@@ -232,21 +203,11 @@ impl PartitionData {
 }
 
 /// A part of [`BeginQuorumEpochResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic_name: String,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData {
-            topic_name: String::default(),
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicData {
@@ -264,10 +225,7 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

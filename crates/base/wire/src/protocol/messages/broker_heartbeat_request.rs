@@ -41,23 +41,20 @@ impl Message for BrokerHeartbeatRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         this.broker_epoch = reader.i64()?;
         this.current_metadata_offset = reader.i64()?;
         this.want_fence = reader.bool()?;
         this.want_shut_down = reader.bool()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 if version >= 1 => this.offline_log_dirs = reader.array(true, "offline_log_dirs", |reader| reader.uuid())?,
-                    1 if version >= 2 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 if version >= 1 => this.offline_log_dirs = reader.array(true, "offline_log_dirs", |reader| reader.uuid())?,
+                1 if version >= 2 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -65,7 +62,6 @@ impl Message for BrokerHeartbeatRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
         writer.i64(self.current_metadata_offset);
@@ -77,28 +73,26 @@ impl Message for BrokerHeartbeatRequest {
         if !(version >= 2) && !(self.cordoned_log_dirs.is_none()) {
             return Err(EncodeError::FieldNotInVersion { field: "cordoned_log_dirs", version });
         }
-        if flexible {
-            let mut fields = Vec::new();
-            if version >= 1 && !(self.offline_log_dirs.is_empty()) {
-                fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.offline_log_dirs, |writer, element| {
-                        writer.uuid(*element);
-                        Ok(())
-                    })?;
+        let mut fields = Vec::new();
+        if version >= 1 && !(self.offline_log_dirs.is_empty()) {
+            fields.push(tagged(0, |writer| {
+                writer.array(true, &self.offline_log_dirs, |writer, element| {
+                    writer.uuid(*element);
                     Ok(())
-                })?);
-            }
-            if version >= 2 && !(self.cordoned_log_dirs.is_none()) {
-                fields.push(tagged(1, |writer| {
-                    writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
-                        writer.uuid(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+                })?;
+                Ok(())
+            })?);
         }
+        if version >= 2 && !(self.cordoned_log_dirs.is_none()) {
+            fields.push(tagged(1, |writer| {
+                writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
+                    writer.uuid(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -36,16 +36,13 @@ impl Message for BrokerHeartbeatResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.is_caught_up = reader.bool()?;
         this.is_fenced = reader.bool()?;
         this.should_shut_down = reader.bool()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -53,15 +50,12 @@ impl Message for BrokerHeartbeatResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.bool(self.is_caught_up);
         writer.bool(self.is_fenced);
         writer.bool(self.should_shut_down);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

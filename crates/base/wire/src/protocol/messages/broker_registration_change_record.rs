@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `BrokerRegistrationChangeRecord` of Kafka's protocol, versions 0 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct BrokerRegistrationChangeRecord {
     pub broker_id: i32,
     pub broker_epoch: i64,
@@ -14,20 +14,6 @@ pub struct BrokerRegistrationChangeRecord {
     pub log_dirs: Vec<Uuid>,
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for BrokerRegistrationChangeRecord {
-    fn default() -> BrokerRegistrationChangeRecord {
-        BrokerRegistrationChangeRecord {
-            broker_id: 0,
-            broker_epoch: 0,
-            fenced: 0,
-            in_controlled_shutdown: 0,
-            log_dirs: Vec::<Uuid>::default(),
-            cordoned_log_dirs: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for BrokerRegistrationChangeRecord {
@@ -39,22 +25,19 @@ impl Message for BrokerRegistrationChangeRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         this.broker_epoch = reader.i64()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.fenced = reader.i8()?,
-                    1 if version >= 1 => this.in_controlled_shutdown = reader.i8()?,
-                    2 if version >= 2 => this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?,
-                    3 if version >= 3 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.fenced = reader.i8()?,
+                1 if version >= 1 => this.in_controlled_shutdown = reader.i8()?,
+                2 if version >= 2 => this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?,
+                3 if version >= 3 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -62,7 +45,6 @@ impl Message for BrokerRegistrationChangeRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
         if !(version >= 1) && !(self.in_controlled_shutdown == 0) {
@@ -74,40 +56,38 @@ impl Message for BrokerRegistrationChangeRecord {
         if !(version >= 3) && !(self.cordoned_log_dirs.is_none()) {
             return Err(EncodeError::FieldNotInVersion { field: "cordoned_log_dirs", version });
         }
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.fenced == 0) {
-                fields.push(tagged(0, |writer| {
-                    writer.i8(self.fenced);
-                    Ok(())
-                })?);
-            }
-            if version >= 1 && !(self.in_controlled_shutdown == 0) {
-                fields.push(tagged(1, |writer| {
-                    writer.i8(self.in_controlled_shutdown);
-                    Ok(())
-                })?);
-            }
-            if version >= 2 && !(self.log_dirs.is_empty()) {
-                fields.push(tagged(2, |writer| {
-                    writer.array(true, &self.log_dirs, |writer, element| {
-                        writer.uuid(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if version >= 3 && !(self.cordoned_log_dirs.is_none()) {
-                fields.push(tagged(3, |writer| {
-                    writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
-                        writer.uuid(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.fenced == 0) {
+            fields.push(tagged(0, |writer| {
+                writer.i8(self.fenced);
+                Ok(())
+            })?);
         }
+        if version >= 1 && !(self.in_controlled_shutdown == 0) {
+            fields.push(tagged(1, |writer| {
+                writer.i8(self.in_controlled_shutdown);
+                Ok(())
+            })?);
+        }
+        if version >= 2 && !(self.log_dirs.is_empty()) {
+            fields.push(tagged(2, |writer| {
+                writer.array(true, &self.log_dirs, |writer, element| {
+                    writer.uuid(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        if version >= 3 && !(self.cordoned_log_dirs.is_none()) {
+            fields.push(tagged(3, |writer| {
+                writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
+                    writer.uuid(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

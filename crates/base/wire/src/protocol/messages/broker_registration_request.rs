@@ -62,9 +62,7 @@ impl Message for BrokerRegistrationRequest {
         if version >= 3 {
             this.previous_broker_epoch = reader.i64()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -76,14 +74,8 @@ impl Message for BrokerRegistrationRequest {
         writer.i32(self.broker_id);
         writer.string(flexible, &self.cluster_id)?;
         writer.uuid(self.incarnation_id);
-        writer.array(flexible, &self.listeners, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.features, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
         writer.nullable_string(flexible, self.rack.as_deref())?;
         if version >= 1 {
             writer.bool(self.is_migrating_zk_broker);
@@ -100,9 +92,7 @@ impl Message for BrokerRegistrationRequest {
         if version >= 3 {
             writer.i64(self.previous_broker_epoch);
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -129,23 +119,12 @@ impl Message for BrokerRegistrationRequest {
 }
 
 /// A part of [`BrokerRegistrationRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Feature {
     pub name: String,
     pub min_supported_version: i16,
     pub max_supported_version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Feature {
-    fn default() -> Feature {
-        Feature {
-            name: String::default(),
-            min_supported_version: 0,
-            max_supported_version: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Feature {
@@ -155,9 +134,7 @@ impl Feature {
         this.name = reader.string(flexible, "name")?;
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -166,9 +143,7 @@ impl Feature {
         writer.string(flexible, &self.name)?;
         writer.i16(self.min_supported_version);
         writer.i16(self.max_supported_version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -183,25 +158,13 @@ impl Feature {
 }
 
 /// A part of [`BrokerRegistrationRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Listener {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub security_protocol: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Listener {
-    fn default() -> Listener {
-        Listener {
-            name: String::default(),
-            host: String::default(),
-            port: 0,
-            security_protocol: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Listener {
@@ -212,9 +175,7 @@ impl Listener {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -224,9 +185,7 @@ impl Listener {
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
         writer.i16(self.security_protocol);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -27,14 +27,11 @@ impl Message for BrokerRegistrationResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.broker_epoch = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -42,13 +39,10 @@ impl Message for BrokerRegistrationResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.i64(self.broker_epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

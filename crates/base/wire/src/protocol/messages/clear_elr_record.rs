@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ClearElrRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClearElrRecord {
     pub topic_name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ClearElrRecord {
-    fn default() -> ClearElrRecord {
-        ClearElrRecord { topic_name: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ClearElrRecord {
@@ -28,9 +22,7 @@ impl Message for ClearElrRecord {
         let flexible = true;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,9 +32,7 @@ impl Message for ClearElrRecord {
         }
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ClientQuotaRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClientQuotaRecord {
     pub entity: Vec<EntityData>,
     pub key: String,
     pub value: f64,
     pub remove: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ClientQuotaRecord {
-    fn default() -> ClientQuotaRecord {
-        ClientQuotaRecord {
-            entity: Vec::<EntityData>::default(),
-            key: String::default(),
-            value: 0f64,
-            remove: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ClientQuotaRecord {
@@ -40,9 +28,7 @@ impl Message for ClientQuotaRecord {
         this.key = reader.string(flexible, "key")?;
         this.value = reader.f64()?;
         this.remove = reader.bool()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,16 +37,11 @@ impl Message for ClientQuotaRecord {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.entity, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
         writer.string(flexible, &self.key)?;
         writer.f64(self.value);
         writer.bool(self.remove);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -95,9 +76,7 @@ impl EntityData {
         let mut this = Self::default();
         this.entity_type = reader.string(flexible, "entity_type")?;
         this.entity_name = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -105,9 +84,7 @@ impl EntityData {
         let flexible = true;
         writer.string(flexible, &self.entity_type)?;
         writer.nullable_string(flexible, self.entity_name.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -40,9 +40,7 @@ impl Message for ConfigRecord {
         this.resource_name = reader.string(flexible, "resource_name")?;
         this.name = reader.string(flexible, "name")?;
         this.value = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -55,9 +53,7 @@ impl Message for ConfigRecord {
         writer.string(flexible, &self.resource_name)?;
         writer.string(flexible, &self.name)?;
         writer.nullable_string(flexible, self.value.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

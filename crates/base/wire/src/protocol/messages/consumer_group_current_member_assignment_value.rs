@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupCurrentMemberAssignmentValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupCurrentMemberAssignmentValue {
     pub member_epoch: i32,
     pub previous_member_epoch: i32,
@@ -13,19 +13,6 @@ pub struct ConsumerGroupCurrentMemberAssignmentValue {
     pub assigned_partitions: Vec<TopicPartitions>,
     pub partitions_pending_revocation: Vec<TopicPartitions>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupCurrentMemberAssignmentValue {
-    fn default() -> ConsumerGroupCurrentMemberAssignmentValue {
-        ConsumerGroupCurrentMemberAssignmentValue {
-            member_epoch: 0,
-            previous_member_epoch: 0,
-            state: 0,
-            assigned_partitions: Vec::<TopicPartitions>::default(),
-            partitions_pending_revocation: Vec::<TopicPartitions>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerGroupCurrentMemberAssignmentValue {
@@ -45,9 +32,7 @@ impl Message for ConsumerGroupCurrentMemberAssignmentValue {
         this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| TopicPartitions::decode(reader, version))?;
         this.partitions_pending_revocation =
             reader.array(flexible, "partitions_pending_revocation", |reader| TopicPartitions::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -59,17 +44,9 @@ impl Message for ConsumerGroupCurrentMemberAssignmentValue {
         writer.i32(self.member_epoch);
         writer.i32(self.previous_member_epoch);
         writer.i8(self.state);
-        writer.array(flexible, &self.assigned_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.partitions_pending_revocation, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.assigned_partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions_pending_revocation, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -114,15 +91,13 @@ impl TopicPartitions {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.assignment_epochs = reader.nullable_array(true, |reader| reader.i32())?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.assignment_epochs = reader.nullable_array(true, |reader| reader.i32())?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -133,19 +108,17 @@ impl TopicPartitions {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
-                fields.push(tagged(0, |writer| {
-                    writer.nullable_array(true, self.assignment_epochs.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
+        let mut fields = Vec::new();
+        if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
+            fields.push(tagged(0, |writer| {
+                writer.nullable_array(true, self.assignment_epochs.as_deref(), |writer, element| {
+                    writer.i32(*element);
                     Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+                })?;
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupDescribeRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupDescribeRequest {
     pub group_ids: Vec<String>,
     pub include_authorized_operations: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupDescribeRequest {
-    fn default() -> ConsumerGroupDescribeRequest {
-        ConsumerGroupDescribeRequest {
-            group_ids: Vec::<String>::default(),
-            include_authorized_operations: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerGroupDescribeRequest {
@@ -34,9 +24,7 @@ impl Message for ConsumerGroupDescribeRequest {
         let mut this = Self::default();
         this.group_ids = reader.array(flexible, "group_ids", |reader| reader.string(flexible, "element"))?;
         this.include_authorized_operations = reader.bool()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -45,14 +33,9 @@ impl Message for ConsumerGroupDescribeRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.group_ids, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.group_ids, |writer, element| writer.string(flexible, element))?;
         writer.bool(self.include_authorized_operations);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

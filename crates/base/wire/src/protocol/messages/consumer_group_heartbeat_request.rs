@@ -61,9 +61,7 @@ impl Message for ConsumerGroupHeartbeatRequest {
         }
         this.server_assignor = reader.nullable_string(flexible)?;
         this.topic_partitions = reader.nullable_array(flexible, |reader| TopicPartitions::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -78,10 +76,7 @@ impl Message for ConsumerGroupHeartbeatRequest {
         writer.nullable_string(flexible, self.instance_id.as_deref())?;
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
         writer.i32(self.rebalance_timeout_ms);
-        writer.nullable_array(flexible, self.subscribed_topic_names.as_deref(), |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.subscribed_topic_names.as_deref(), |writer, element| writer.string(flexible, element))?;
         if version >= 1 {
             writer.nullable_string(flexible, self.subscribed_topic_regex.as_deref())?;
         }
@@ -89,13 +84,8 @@ impl Message for ConsumerGroupHeartbeatRequest {
             return Err(EncodeError::FieldNotInVersion { field: "subscribed_topic_regex", version });
         }
         writer.nullable_string(flexible, self.server_assignor.as_deref())?;
-        writer.nullable_array(flexible, self.topic_partitions.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.nullable_array(flexible, self.topic_partitions.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -128,17 +118,11 @@ impl Message for ConsumerGroupHeartbeatRequest {
 }
 
 /// A part of [`ConsumerGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartitions {
     pub topic_id: Uuid,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartitions {
-    fn default() -> TopicPartitions {
-        TopicPartitions { topic_id: Uuid::ZERO, partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartitions {
@@ -147,9 +131,7 @@ impl TopicPartitions {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -160,9 +142,7 @@ impl TopicPartitions {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupHeartbeatResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupHeartbeatResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -15,21 +15,6 @@ pub struct ConsumerGroupHeartbeatResponse {
     pub heartbeat_interval_ms: i32,
     pub assignment: Option<Assignment>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupHeartbeatResponse {
-    fn default() -> ConsumerGroupHeartbeatResponse {
-        ConsumerGroupHeartbeatResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            error_message: None,
-            member_id: None,
-            member_epoch: 0,
-            heartbeat_interval_ms: 0,
-            assignment: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerGroupHeartbeatResponse {
@@ -50,9 +35,7 @@ impl Message for ConsumerGroupHeartbeatResponse {
         this.member_epoch = reader.i32()?;
         this.heartbeat_interval_ms = reader.i32()?;
         this.assignment = if reader.i8()? < 0 { None } else { Some(Assignment::decode(reader, version)?) };
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -74,9 +57,7 @@ impl Message for ConsumerGroupHeartbeatResponse {
                 value.encode(writer, version)?;
             }
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -107,16 +88,10 @@ impl Message for ConsumerGroupHeartbeatResponse {
 }
 
 /// A part of [`ConsumerGroupHeartbeatResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Assignment {
     pub topic_partitions: Vec<TopicPartitions>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Assignment {
-    fn default() -> Assignment {
-        Assignment { topic_partitions: Vec::<TopicPartitions>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Assignment {
@@ -124,21 +99,14 @@ impl Assignment {
         let flexible = true;
         let mut this = Self::default();
         this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| TopicPartitions::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.topic_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topic_partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -151,17 +119,11 @@ impl Assignment {
 }
 
 /// A part of [`ConsumerGroupHeartbeatResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartitions {
     pub topic_id: Uuid,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartitions {
-    fn default() -> TopicPartitions {
-        TopicPartitions { topic_id: Uuid::ZERO, partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartitions {
@@ -170,9 +132,7 @@ impl TopicPartitions {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -183,9 +143,7 @@ impl TopicPartitions {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -55,18 +55,16 @@ impl Message for ConsumerGroupMemberMetadataValue {
         this.subscribed_topic_regex = reader.nullable_string(flexible)?;
         this.rebalance_timeout_ms = reader.i32()?;
         this.server_assignor = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => {
-                        this.classic_member_metadata =
-                            if reader.uvarint()? == 0 { None } else { Some(ClassicMemberMetadata::decode(reader, version)?) }
-                    }
-                    _ => return Ok(false),
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => {
+                    this.classic_member_metadata =
+                        if reader.uvarint()? == 0 { None } else { Some(ClassicMemberMetadata::decode(reader, version)?) }
                 }
-                Ok(true)
-            })?;
-        }
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -79,29 +77,24 @@ impl Message for ConsumerGroupMemberMetadataValue {
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
         writer.string(flexible, &self.client_id)?;
         writer.string(flexible, &self.client_host)?;
-        writer.array(flexible, &self.subscribed_topic_names, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.subscribed_topic_names, |writer, element| writer.string(flexible, element))?;
         writer.nullable_string(flexible, self.subscribed_topic_regex.as_deref())?;
         writer.i32(self.rebalance_timeout_ms);
         writer.nullable_string(flexible, self.server_assignor.as_deref())?;
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.classic_member_metadata == Some(ClassicMemberMetadata::default())) {
-                fields.push(tagged(0, |writer| {
-                    match &self.classic_member_metadata {
-                        None => writer.uvarint(0),
-                        Some(value) => {
-                            writer.uvarint(1);
-                            value.encode(writer, version)?;
-                        }
+        let mut fields = Vec::new();
+        if !(self.classic_member_metadata == Some(ClassicMemberMetadata::default())) {
+            fields.push(tagged(0, |writer| {
+                match &self.classic_member_metadata {
+                    None => writer.uvarint(0),
+                    Some(value) => {
+                        writer.uvarint(1);
+                        value.encode(writer, version)?;
                     }
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+                }
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -130,21 +123,11 @@ impl Message for ConsumerGroupMemberMetadataValue {
 }
 
 /// A part of [`ConsumerGroupMemberMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClassicMemberMetadata {
     pub session_timeout_ms: i32,
     pub supported_protocols: Vec<ClassicProtocol>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ClassicMemberMetadata {
-    fn default() -> ClassicMemberMetadata {
-        ClassicMemberMetadata {
-            session_timeout_ms: 0,
-            supported_protocols: Vec::<ClassicProtocol>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ClassicMemberMetadata {
@@ -153,22 +136,15 @@ impl ClassicMemberMetadata {
         let mut this = Self::default();
         this.session_timeout_ms = reader.i32()?;
         this.supported_protocols = reader.array(flexible, "supported_protocols", |reader| ClassicProtocol::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.session_timeout_ms);
-        writer.array(flexible, &self.supported_protocols, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.supported_protocols, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -182,17 +158,11 @@ impl ClassicMemberMetadata {
 }
 
 /// A part of [`ConsumerGroupMemberMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClassicProtocol {
     pub name: String,
     pub metadata: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ClassicProtocol {
-    fn default() -> ClassicProtocol {
-        ClassicProtocol { name: String::default(), metadata: Bytes::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ClassicProtocol {
@@ -201,9 +171,7 @@ impl ClassicProtocol {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.metadata = reader.bytes(flexible, "metadata")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -211,9 +179,7 @@ impl ClassicProtocol {
         let flexible = true;
         writer.string(flexible, &self.name)?;
         writer.bytes(flexible, &self.metadata)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupMetadataKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupMetadataKey {
     pub group_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupMetadataKey {
-    fn default() -> ConsumerGroupMetadataKey {
-        ConsumerGroupMetadataKey { group_id: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ConsumerGroupMetadataKey {

@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupMetadataValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupMetadataValue {
     pub epoch: i32,
     pub metadata_hash: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupMetadataValue {
-    fn default() -> ConsumerGroupMetadataValue {
-        ConsumerGroupMetadataValue { epoch: 0, metadata_hash: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ConsumerGroupMetadataValue {
@@ -26,18 +20,15 @@ impl Message for ConsumerGroupMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.epoch = reader.i32()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.metadata_hash = reader.i64()?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.metadata_hash = reader.i64()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -45,18 +36,15 @@ impl Message for ConsumerGroupMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.epoch);
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.metadata_hash == 0) {
-                fields.push(tagged(0, |writer| {
-                    writer.i64(self.metadata_hash);
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.metadata_hash == 0) {
+            fields.push(tagged(0, |writer| {
+                writer.i64(self.metadata_hash);
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

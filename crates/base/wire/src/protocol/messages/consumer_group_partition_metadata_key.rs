@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupPartitionMetadataKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupPartitionMetadataKey {
     pub group_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupPartitionMetadataKey {
-    fn default() -> ConsumerGroupPartitionMetadataKey {
-        ConsumerGroupPartitionMetadataKey { group_id: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ConsumerGroupPartitionMetadataKey {

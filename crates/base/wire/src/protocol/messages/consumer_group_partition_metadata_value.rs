@@ -5,16 +5,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupPartitionMetadataValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupPartitionMetadataValue {
     pub topics: Vec<TopicMetadata>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupPartitionMetadataValue {
-    fn default() -> ConsumerGroupPartitionMetadataValue {
-        ConsumerGroupPartitionMetadataValue { topics: Vec::<TopicMetadata>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ConsumerGroupPartitionMetadataValue {
@@ -29,9 +23,7 @@ impl Message for ConsumerGroupPartitionMetadataValue {
         let flexible = true;
         let mut this = Self::default();
         this.topics = reader.array(flexible, "topics", |reader| TopicMetadata::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,13 +32,8 @@ impl Message for ConsumerGroupPartitionMetadataValue {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -59,17 +46,11 @@ impl Message for ConsumerGroupPartitionMetadataValue {
 }
 
 /// A part of [`ConsumerGroupPartitionMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionMetadata {
     pub partition: i32,
     pub racks: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionMetadata {
-    fn default() -> PartitionMetadata {
-        PartitionMetadata { partition: 0, racks: Vec::<String>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl PartitionMetadata {
@@ -78,22 +59,15 @@ impl PartitionMetadata {
         let mut this = Self::default();
         this.partition = reader.i32()?;
         this.racks = reader.array(flexible, "racks", |reader| reader.string(flexible, "element"))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.partition);
-        writer.array(flexible, &self.racks, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.racks, |writer, element| writer.string(flexible, element))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -107,25 +81,13 @@ impl PartitionMetadata {
 }
 
 /// A part of [`ConsumerGroupPartitionMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicMetadata {
     pub topic_id: Uuid,
     pub topic_name: String,
     pub num_partitions: i32,
     pub partition_metadata: Vec<PartitionMetadata>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicMetadata {
-    fn default() -> TopicMetadata {
-        TopicMetadata {
-            topic_id: Uuid::ZERO,
-            topic_name: String::default(),
-            num_partitions: 0,
-            partition_metadata: Vec::<PartitionMetadata>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicMetadata {
@@ -136,9 +98,7 @@ impl TopicMetadata {
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.num_partitions = reader.i32()?;
         this.partition_metadata = reader.array(flexible, "partition_metadata", |reader| PartitionMetadata::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -147,13 +107,8 @@ impl TopicMetadata {
         writer.uuid(self.topic_id);
         writer.string(flexible, &self.topic_name)?;
         writer.i32(self.num_partitions);
-        writer.array(flexible, &self.partition_metadata, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partition_metadata, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

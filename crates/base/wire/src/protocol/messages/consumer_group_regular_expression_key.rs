@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupRegularExpressionKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupRegularExpressionKey {
     pub group_id: String,
     pub regular_expression: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupRegularExpressionKey {
-    fn default() -> ConsumerGroupRegularExpressionKey {
-        ConsumerGroupRegularExpressionKey {
-            group_id: String::default(),
-            regular_expression: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerGroupRegularExpressionKey {

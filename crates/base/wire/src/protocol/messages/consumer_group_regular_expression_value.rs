@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupRegularExpressionValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupRegularExpressionValue {
     pub topics: Vec<String>,
     pub version: i64,
     pub timestamp: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupRegularExpressionValue {
-    fn default() -> ConsumerGroupRegularExpressionValue {
-        ConsumerGroupRegularExpressionValue {
-            topics: Vec::<String>::default(),
-            version: 0,
-            timestamp: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerGroupRegularExpressionValue {
@@ -37,9 +26,7 @@ impl Message for ConsumerGroupRegularExpressionValue {
         this.topics = reader.array(flexible, "topics", |reader| reader.string(flexible, "element"))?;
         this.version = reader.i64()?;
         this.timestamp = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -48,15 +35,10 @@ impl Message for ConsumerGroupRegularExpressionValue {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| writer.string(flexible, element))?;
         writer.i64(self.version);
         writer.i64(self.timestamp);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,19 +5,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupTargetAssignmentMemberValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupTargetAssignmentMemberValue {
     pub topic_partitions: Vec<TopicPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupTargetAssignmentMemberValue {
-    fn default() -> ConsumerGroupTargetAssignmentMemberValue {
-        ConsumerGroupTargetAssignmentMemberValue {
-            topic_partitions: Vec::<TopicPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerGroupTargetAssignmentMemberValue {
@@ -32,9 +23,7 @@ impl Message for ConsumerGroupTargetAssignmentMemberValue {
         let flexible = true;
         let mut this = Self::default();
         this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| TopicPartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -43,13 +32,8 @@ impl Message for ConsumerGroupTargetAssignmentMemberValue {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.topic_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topic_partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -62,17 +46,11 @@ impl Message for ConsumerGroupTargetAssignmentMemberValue {
 }
 
 /// A part of [`ConsumerGroupTargetAssignmentMemberValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartition {
     pub topic_id: Uuid,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartition {
-    fn default() -> TopicPartition {
-        TopicPartition { topic_id: Uuid::ZERO, partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartition {
@@ -81,9 +59,7 @@ impl TopicPartition {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -94,9 +70,7 @@ impl TopicPartition {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

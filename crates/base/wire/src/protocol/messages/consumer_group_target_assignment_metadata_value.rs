@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ConsumerGroupTargetAssignmentMetadataValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerGroupTargetAssignmentMetadataValue {
     pub assignment_epoch: i32,
     pub assignment_timestamp: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerGroupTargetAssignmentMetadataValue {
-    fn default() -> ConsumerGroupTargetAssignmentMetadataValue {
-        ConsumerGroupTargetAssignmentMetadataValue {
-            assignment_epoch: 0,
-            assignment_timestamp: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerGroupTargetAssignmentMetadataValue {
@@ -30,18 +20,15 @@ impl Message for ConsumerGroupTargetAssignmentMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.assignment_epoch = reader.i32()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.assignment_timestamp = reader.i64()?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.assignment_timestamp = reader.i64()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -49,18 +36,15 @@ impl Message for ConsumerGroupTargetAssignmentMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.assignment_epoch);
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.assignment_timestamp == 0) {
-                fields.push(tagged(0, |writer| {
-                    writer.i64(self.assignment_timestamp);
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.assignment_timestamp == 0) {
+            fields.push(tagged(0, |writer| {
+                writer.i64(self.assignment_timestamp);
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,21 +5,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `ConsumerProtocolAssignment` of Kafka's protocol, versions 0 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerProtocolAssignment {
     pub assigned_partitions: Vec<TopicPartition>,
     pub user_data: Option<Bytes>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ConsumerProtocolAssignment {
-    fn default() -> ConsumerProtocolAssignment {
-        ConsumerProtocolAssignment {
-            assigned_partitions: Vec::<TopicPartition>::default(),
-            user_data: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ConsumerProtocolAssignment {
@@ -43,10 +33,7 @@ impl Message for ConsumerProtocolAssignment {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = false;
-        writer.array(flexible, &self.assigned_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.assigned_partitions, |writer, element| element.encode(writer, version))?;
         writer.nullable_bytes(flexible, self.user_data.as_ref())?;
         Ok(())
     }
@@ -61,17 +48,11 @@ impl Message for ConsumerProtocolAssignment {
 }
 
 /// A part of [`ConsumerProtocolAssignment`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartition {
     pub topic: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartition {
-    fn default() -> TopicPartition {
-        TopicPartition { topic: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartition {

@@ -58,16 +58,10 @@ impl Message for ConsumerProtocolSubscription {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = false;
-        writer.array(flexible, &self.topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| writer.string(flexible, element))?;
         writer.nullable_bytes(flexible, self.user_data.as_ref())?;
         if version >= 1 {
-            writer.array(flexible, &self.owned_partitions, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.owned_partitions, |writer, element| element.encode(writer, version))?;
         }
         if version >= 2 {
             writer.i32(self.generation_id);
@@ -97,17 +91,11 @@ impl Message for ConsumerProtocolSubscription {
 }
 
 /// A part of [`ConsumerProtocolSubscription`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartition {
     pub topic: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartition {
-    fn default() -> TopicPartition {
-        TopicPartition { topic: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartition {

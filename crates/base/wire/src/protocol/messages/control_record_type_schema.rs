@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ControlRecordTypeSchema` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ControlRecordTypeSchema {
     pub type_: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ControlRecordTypeSchema {
-    fn default() -> ControlRecordTypeSchema {
-        ControlRecordTypeSchema { type_: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ControlRecordTypeSchema {

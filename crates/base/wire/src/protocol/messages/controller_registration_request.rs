@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ControllerRegistrationRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ControllerRegistrationRequest {
     pub controller_id: i32,
     pub incarnation_id: Uuid,
@@ -13,19 +13,6 @@ pub struct ControllerRegistrationRequest {
     pub listeners: Vec<Listener>,
     pub features: Vec<Feature>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ControllerRegistrationRequest {
-    fn default() -> ControllerRegistrationRequest {
-        ControllerRegistrationRequest {
-            controller_id: 0,
-            incarnation_id: Uuid::ZERO,
-            zk_migration_ready: false,
-            listeners: Vec::<Listener>::default(),
-            features: Vec::<Feature>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ControllerRegistrationRequest {
@@ -44,9 +31,7 @@ impl Message for ControllerRegistrationRequest {
         this.zk_migration_ready = reader.bool()?;
         this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
         this.features = reader.array(flexible, "features", |reader| Feature::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -58,17 +43,9 @@ impl Message for ControllerRegistrationRequest {
         writer.i32(self.controller_id);
         writer.uuid(self.incarnation_id);
         writer.bool(self.zk_migration_ready);
-        writer.array(flexible, &self.listeners, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.features, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -85,23 +62,12 @@ impl Message for ControllerRegistrationRequest {
 }
 
 /// A part of [`ControllerRegistrationRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Feature {
     pub name: String,
     pub min_supported_version: i16,
     pub max_supported_version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Feature {
-    fn default() -> Feature {
-        Feature {
-            name: String::default(),
-            min_supported_version: 0,
-            max_supported_version: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Feature {
@@ -111,9 +77,7 @@ impl Feature {
         this.name = reader.string(flexible, "name")?;
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -122,9 +86,7 @@ impl Feature {
         writer.string(flexible, &self.name)?;
         writer.i16(self.min_supported_version);
         writer.i16(self.max_supported_version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -139,25 +101,13 @@ impl Feature {
 }
 
 /// A part of [`ControllerRegistrationRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Listener {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub security_protocol: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Listener {
-    fn default() -> Listener {
-        Listener {
-            name: String::default(),
-            host: String::default(),
-            port: 0,
-            security_protocol: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Listener {
@@ -168,9 +118,7 @@ impl Listener {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -180,9 +128,7 @@ impl Listener {
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
         writer.i16(self.security_protocol);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `CreateAclsRequest` of Kafka's protocol, versions 1 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreateAclsRequest {
     pub creations: Vec<AclCreation>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreateAclsRequest {
-    fn default() -> CreateAclsRequest {
-        CreateAclsRequest { creations: Vec::<AclCreation>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for CreateAclsRequest {
@@ -39,10 +33,7 @@ impl Message for CreateAclsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.creations, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.creations, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `CreateAclsResponse` of Kafka's protocol, versions 1 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreateAclsResponse {
     pub throttle_time_ms: i32,
     pub results: Vec<AclCreationResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreateAclsResponse {
-    fn default() -> CreateAclsResponse {
-        CreateAclsResponse {
-            throttle_time_ms: 0,
-            results: Vec::<AclCreationResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for CreateAclsResponse {
@@ -46,10 +36,7 @@ impl Message for CreateAclsResponse {
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

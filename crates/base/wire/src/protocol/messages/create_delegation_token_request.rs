@@ -67,10 +67,7 @@ impl Message for CreateDelegationTokenRequest {
         if !(version >= 3) && !(self.owner_principal_name.as_ref().is_some_and(|value| value.is_empty())) {
             return Err(EncodeError::FieldNotInVersion { field: "owner_principal_name", version });
         }
-        writer.array(flexible, &self.renewers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.renewers, |writer, element| element.encode(writer, version))?;
         writer.i64(self.max_lifetime_ms);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -100,21 +97,11 @@ impl Message for CreateDelegationTokenRequest {
 }
 
 /// A part of [`CreateDelegationTokenRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreatableRenewers {
     pub principal_type: String,
     pub principal_name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreatableRenewers {
-    fn default() -> CreatableRenewers {
-        CreatableRenewers {
-            principal_type: String::default(),
-            principal_name: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl CreatableRenewers {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `CreateDelegationTokenResponse` of Kafka's protocol, versions 1 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreateDelegationTokenResponse {
     pub error_code: i16,
     pub principal_type: String,
@@ -19,25 +19,6 @@ pub struct CreateDelegationTokenResponse {
     pub hmac: Bytes,
     pub throttle_time_ms: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreateDelegationTokenResponse {
-    fn default() -> CreateDelegationTokenResponse {
-        CreateDelegationTokenResponse {
-            error_code: 0,
-            principal_type: String::default(),
-            principal_name: String::default(),
-            token_requester_principal_type: String::default(),
-            token_requester_principal_name: String::default(),
-            issue_timestamp_ms: 0,
-            expiry_timestamp_ms: 0,
-            max_timestamp_ms: 0,
-            token_id: String::default(),
-            hmac: Bytes::default(),
-            throttle_time_ms: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for CreateDelegationTokenResponse {

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `CreatePartitionsRequest` of Kafka's protocol, versions 0 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreatePartitionsRequest {
     pub topics: Vec<CreatePartitionsTopic>,
     pub timeout_ms: i32,
     pub validate_only: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreatePartitionsRequest {
-    fn default() -> CreatePartitionsRequest {
-        CreatePartitionsRequest {
-            topics: Vec::<CreatePartitionsTopic>::default(),
-            timeout_ms: 0,
-            validate_only: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for CreatePartitionsRequest {
@@ -48,10 +37,7 @@ impl Message for CreatePartitionsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         writer.i32(self.timeout_ms);
         writer.bool(self.validate_only);
         if flexible {
@@ -71,16 +57,10 @@ impl Message for CreatePartitionsRequest {
 }
 
 /// A part of [`CreatePartitionsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreatePartitionsAssignment {
     pub broker_ids: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreatePartitionsAssignment {
-    fn default() -> CreatePartitionsAssignment {
-        CreatePartitionsAssignment { broker_ids: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl CreatePartitionsAssignment {
@@ -151,10 +131,7 @@ impl CreatePartitionsTopic {
         let flexible = version >= 2;
         writer.string(flexible, &self.name)?;
         writer.i32(self.count);
-        writer.nullable_array(flexible, self.assignments.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.assignments.as_deref(), |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `CreatePartitionsResponse` of Kafka's protocol, versions 0 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreatePartitionsResponse {
     pub throttle_time_ms: i32,
     pub results: Vec<CreatePartitionsTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreatePartitionsResponse {
-    fn default() -> CreatePartitionsResponse {
-        CreatePartitionsResponse {
-            throttle_time_ms: 0,
-            results: Vec::<CreatePartitionsTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for CreatePartitionsResponse {
@@ -46,10 +36,7 @@ impl Message for CreatePartitionsResponse {
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -80,23 +67,12 @@ impl Message for CreatePartitionsResponse {
 }
 
 /// A part of [`CreatePartitionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreatePartitionsTopicResult {
     pub name: String,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreatePartitionsTopicResult {
-    fn default() -> CreatePartitionsTopicResult {
-        CreatePartitionsTopicResult {
-            name: String::default(),
-            error_code: 0,
-            error_message: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl CreatePartitionsTopicResult {

@@ -48,10 +48,7 @@ impl Message for CreateTopicsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 5;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         writer.i32(self.timeout_ms);
         writer.bool(self.validate_only);
         if flexible {
@@ -71,17 +68,11 @@ impl Message for CreateTopicsRequest {
 }
 
 /// A part of [`CreateTopicsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreatableReplicaAssignment {
     pub partition_index: i32,
     pub broker_ids: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreatableReplicaAssignment {
-    fn default() -> CreatableReplicaAssignment {
-        CreatableReplicaAssignment { partition_index: 0, broker_ids: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl CreatableReplicaAssignment {
@@ -119,7 +110,7 @@ impl CreatableReplicaAssignment {
 }
 
 /// A part of [`CreateTopicsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreatableTopic {
     pub name: String,
     pub num_partitions: i32,
@@ -127,19 +118,6 @@ pub struct CreatableTopic {
     pub assignments: Vec<CreatableReplicaAssignment>,
     pub configs: Vec<CreatableTopicConfig>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreatableTopic {
-    fn default() -> CreatableTopic {
-        CreatableTopic {
-            name: String::default(),
-            num_partitions: 0,
-            replication_factor: 0,
-            assignments: Vec::<CreatableReplicaAssignment>::default(),
-            configs: Vec::<CreatableTopicConfig>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl CreatableTopic {
@@ -162,14 +140,8 @@ impl CreatableTopic {
         writer.string(flexible, &self.name)?;
         writer.i32(self.num_partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.assignments, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.configs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.assignments, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.configs, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `CreateTopicsResponse` of Kafka's protocol, versions 2 to 7.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CreateTopicsResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<CreatableTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CreateTopicsResponse {
-    fn default() -> CreateTopicsResponse {
-        CreateTopicsResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<CreatableTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for CreateTopicsResponse {
@@ -47,10 +37,7 @@ impl Message for CreateTopicsResponse {
         }
         let flexible = version >= 5;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -262,10 +249,7 @@ impl CreatableTopicResult {
             writer.i16(self.replication_factor);
         }
         if version >= 5 {
-            writer.nullable_array(flexible, self.configs.as_deref(), |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.nullable_array(flexible, self.configs.as_deref(), |writer, element| element.encode(writer, version))?;
         }
         if flexible {
             let mut fields = Vec::new();

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DefaultPrincipalData` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DefaultPrincipalData {
     pub type_: String,
     pub name: String,
     pub token_authenticated: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DefaultPrincipalData {
-    fn default() -> DefaultPrincipalData {
-        DefaultPrincipalData {
-            type_: String::default(),
-            name: String::default(),
-            token_authenticated: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DefaultPrincipalData {
@@ -37,9 +26,7 @@ impl Message for DefaultPrincipalData {
         this.type_ = reader.string(flexible, "type_")?;
         this.name = reader.string(flexible, "name")?;
         this.token_authenticated = reader.bool()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,9 +38,7 @@ impl Message for DefaultPrincipalData {
         writer.string(flexible, &self.type_)?;
         writer.string(flexible, &self.name)?;
         writer.bool(self.token_authenticated);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

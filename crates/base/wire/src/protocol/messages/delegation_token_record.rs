@@ -4,7 +4,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DelegationTokenRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DelegationTokenRecord {
     pub owner: String,
     pub requester: String,
@@ -14,21 +14,6 @@ pub struct DelegationTokenRecord {
     pub expiration_timestamp: i64,
     pub token_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DelegationTokenRecord {
-    fn default() -> DelegationTokenRecord {
-        DelegationTokenRecord {
-            owner: String::default(),
-            requester: String::default(),
-            renewers: Vec::<String>::default(),
-            issue_timestamp: 0,
-            max_timestamp: 0,
-            expiration_timestamp: 0,
-            token_id: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DelegationTokenRecord {
@@ -49,9 +34,7 @@ impl Message for DelegationTokenRecord {
         this.max_timestamp = reader.i64()?;
         this.expiration_timestamp = reader.i64()?;
         this.token_id = reader.string(flexible, "token_id")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -62,17 +45,12 @@ impl Message for DelegationTokenRecord {
         let flexible = true;
         writer.string(flexible, &self.owner)?;
         writer.string(flexible, &self.requester)?;
-        writer.array(flexible, &self.renewers, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.renewers, |writer, element| writer.string(flexible, element))?;
         writer.i64(self.issue_timestamp);
         writer.i64(self.max_timestamp);
         writer.i64(self.expiration_timestamp);
         writer.string(flexible, &self.token_id)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteAclsRequest` of Kafka's protocol, versions 1 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteAclsRequest {
     pub filters: Vec<DeleteAclsFilter>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteAclsRequest {
-    fn default() -> DeleteAclsRequest {
-        DeleteAclsRequest { filters: Vec::<DeleteAclsFilter>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for DeleteAclsRequest {
@@ -39,10 +33,7 @@ impl Message for DeleteAclsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.filters, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.filters, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

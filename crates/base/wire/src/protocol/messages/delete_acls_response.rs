@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteAclsResponse` of Kafka's protocol, versions 1 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteAclsResponse {
     pub throttle_time_ms: i32,
     pub filter_results: Vec<DeleteAclsFilterResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteAclsResponse {
-    fn default() -> DeleteAclsResponse {
-        DeleteAclsResponse {
-            throttle_time_ms: 0,
-            filter_results: Vec::<DeleteAclsFilterResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DeleteAclsResponse {
@@ -46,10 +36,7 @@ impl Message for DeleteAclsResponse {
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.filter_results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.filter_results, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -116,10 +103,7 @@ impl DeleteAclsFilterResult {
         let flexible = version >= 2;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.matching_acls, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.matching_acls, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteGroupsRequest` of Kafka's protocol, versions 0 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteGroupsRequest {
     pub groups_names: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteGroupsRequest {
-    fn default() -> DeleteGroupsRequest {
-        DeleteGroupsRequest { groups_names: Vec::<String>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for DeleteGroupsRequest {
@@ -39,10 +33,7 @@ impl Message for DeleteGroupsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.groups_names, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.groups_names, |writer, element| writer.string(flexible, element))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

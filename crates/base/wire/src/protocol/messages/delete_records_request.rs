@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteRecordsRequest` of Kafka's protocol, versions 0 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteRecordsRequest {
     pub topics: Vec<DeleteRecordsTopic>,
     pub timeout_ms: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteRecordsRequest {
-    fn default() -> DeleteRecordsRequest {
-        DeleteRecordsRequest { topics: Vec::<DeleteRecordsTopic>::default(), timeout_ms: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for DeleteRecordsRequest {
@@ -41,10 +35,7 @@ impl Message for DeleteRecordsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         writer.i32(self.timeout_ms);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -62,17 +53,11 @@ impl Message for DeleteRecordsRequest {
 }
 
 /// A part of [`DeleteRecordsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteRecordsPartition {
     pub partition_index: i32,
     pub offset: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteRecordsPartition {
-    fn default() -> DeleteRecordsPartition {
-        DeleteRecordsPartition { partition_index: 0, offset: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl DeleteRecordsPartition {
@@ -107,21 +92,11 @@ impl DeleteRecordsPartition {
 }
 
 /// A part of [`DeleteRecordsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteRecordsTopic {
     pub name: String,
     pub partitions: Vec<DeleteRecordsPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteRecordsTopic {
-    fn default() -> DeleteRecordsTopic {
-        DeleteRecordsTopic {
-            name: String::default(),
-            partitions: Vec::<DeleteRecordsPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DeleteRecordsTopic {
@@ -139,10 +114,7 @@ impl DeleteRecordsTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

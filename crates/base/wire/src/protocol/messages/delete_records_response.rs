@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteRecordsResponse` of Kafka's protocol, versions 0 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteRecordsResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<DeleteRecordsTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteRecordsResponse {
-    fn default() -> DeleteRecordsResponse {
-        DeleteRecordsResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<DeleteRecordsTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DeleteRecordsResponse {
@@ -46,10 +36,7 @@ impl Message for DeleteRecordsResponse {
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -80,18 +67,12 @@ impl Message for DeleteRecordsResponse {
 }
 
 /// A part of [`DeleteRecordsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteRecordsPartitionResult {
     pub partition_index: i32,
     pub low_watermark: i64,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteRecordsPartitionResult {
-    fn default() -> DeleteRecordsPartitionResult {
-        DeleteRecordsPartitionResult { partition_index: 0, low_watermark: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl DeleteRecordsPartitionResult {
@@ -133,21 +114,11 @@ impl DeleteRecordsPartitionResult {
 }
 
 /// A part of [`DeleteRecordsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteRecordsTopicResult {
     pub name: String,
     pub partitions: Vec<DeleteRecordsPartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteRecordsTopicResult {
-    fn default() -> DeleteRecordsTopicResult {
-        DeleteRecordsTopicResult {
-            name: String::default(),
-            partitions: Vec::<DeleteRecordsPartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DeleteRecordsTopicResult {
@@ -165,10 +136,7 @@ impl DeleteRecordsTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteShareGroupOffsetsRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteShareGroupOffsetsRequest {
     pub group_id: String,
     pub topics: Vec<DeleteShareGroupOffsetsRequestTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteShareGroupOffsetsRequest {
-    fn default() -> DeleteShareGroupOffsetsRequest {
-        DeleteShareGroupOffsetsRequest {
-            group_id: String::default(),
-            topics: Vec::<DeleteShareGroupOffsetsRequestTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DeleteShareGroupOffsetsRequest {
@@ -34,9 +24,7 @@ impl Message for DeleteShareGroupOffsetsRequest {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| DeleteShareGroupOffsetsRequestTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -46,13 +34,8 @@ impl Message for DeleteShareGroupOffsetsRequest {
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -66,16 +49,10 @@ impl Message for DeleteShareGroupOffsetsRequest {
 }
 
 /// A part of [`DeleteShareGroupOffsetsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteShareGroupOffsetsRequestTopic {
     pub topic_name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteShareGroupOffsetsRequestTopic {
-    fn default() -> DeleteShareGroupOffsetsRequestTopic {
-        DeleteShareGroupOffsetsRequestTopic { topic_name: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl DeleteShareGroupOffsetsRequestTopic {
@@ -83,18 +60,14 @@ impl DeleteShareGroupOffsetsRequestTopic {
         let flexible = true;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,25 +5,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteShareGroupOffsetsResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteShareGroupOffsetsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub responses: Vec<DeleteShareGroupOffsetsResponseTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteShareGroupOffsetsResponse {
-    fn default() -> DeleteShareGroupOffsetsResponse {
-        DeleteShareGroupOffsetsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            error_message: None,
-            responses: Vec::<DeleteShareGroupOffsetsResponseTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DeleteShareGroupOffsetsResponse {
@@ -41,9 +29,7 @@ impl Message for DeleteShareGroupOffsetsResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.responses = reader.array(flexible, "responses", |reader| DeleteShareGroupOffsetsResponseTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -55,13 +41,8 @@ impl Message for DeleteShareGroupOffsetsResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -92,25 +73,13 @@ impl Message for DeleteShareGroupOffsetsResponse {
 }
 
 /// A part of [`DeleteShareGroupOffsetsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteShareGroupOffsetsResponseTopic {
     pub topic_name: String,
     pub topic_id: Uuid,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteShareGroupOffsetsResponseTopic {
-    fn default() -> DeleteShareGroupOffsetsResponseTopic {
-        DeleteShareGroupOffsetsResponseTopic {
-            topic_name: String::default(),
-            topic_id: Uuid::ZERO,
-            error_code: 0,
-            error_message: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DeleteShareGroupOffsetsResponseTopic {
@@ -121,9 +90,7 @@ impl DeleteShareGroupOffsetsResponseTopic {
         this.topic_id = reader.uuid()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -133,9 +100,7 @@ impl DeleteShareGroupOffsetsResponseTopic {
         writer.uuid(self.topic_id);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteShareGroupStateRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteShareGroupStateRequest {
     pub group_id: String,
     pub topics: Vec<DeleteStateData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteShareGroupStateRequest {
-    fn default() -> DeleteShareGroupStateRequest {
-        DeleteShareGroupStateRequest {
-            group_id: String::default(),
-            topics: Vec::<DeleteStateData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DeleteShareGroupStateRequest {
@@ -35,9 +25,7 @@ impl Message for DeleteShareGroupStateRequest {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| DeleteStateData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -47,13 +35,8 @@ impl Message for DeleteShareGroupStateRequest {
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -67,21 +50,11 @@ impl Message for DeleteShareGroupStateRequest {
 }
 
 /// A part of [`DeleteShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteStateData {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteStateData {
-    fn default() -> DeleteStateData {
-        DeleteStateData {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DeleteStateData {
@@ -90,22 +63,15 @@ impl DeleteStateData {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -119,35 +85,23 @@ impl DeleteStateData {
 }
 
 /// A part of [`DeleteShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData { partition: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl PartitionData {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,23 +5,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteTopicsRequest` of Kafka's protocol, versions 1 to 6.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteTopicsRequest {
     pub topics: Vec<DeleteTopicState>,
     pub topic_names: Vec<String>,
     pub timeout_ms: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteTopicsRequest {
-    fn default() -> DeleteTopicsRequest {
-        DeleteTopicsRequest {
-            topics: Vec::<DeleteTopicState>::default(),
-            topic_names: Vec::<String>::default(),
-            timeout_ms: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DeleteTopicsRequest {
@@ -54,19 +43,13 @@ impl Message for DeleteTopicsRequest {
         }
         let flexible = version >= 4;
         if version >= 6 {
-            writer.array(flexible, &self.topics, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 6) && !(self.topics.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "topics", version });
         }
         if version <= 5 {
-            writer.array(flexible, &self.topic_names, |writer, element| {
-                writer.string(flexible, element)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.topic_names, |writer, element| writer.string(flexible, element))?;
         }
         writer.i32(self.timeout_ms);
         if flexible {
@@ -90,17 +73,11 @@ impl Message for DeleteTopicsRequest {
 }
 
 /// A part of [`DeleteTopicsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteTopicState {
     pub name: Option<String>,
     pub topic_id: Uuid,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteTopicState {
-    fn default() -> DeleteTopicState {
-        DeleteTopicState { name: None, topic_id: Uuid::ZERO, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl DeleteTopicState {

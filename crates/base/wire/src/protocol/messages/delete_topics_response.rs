@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DeleteTopicsResponse` of Kafka's protocol, versions 1 to 6.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeleteTopicsResponse {
     pub throttle_time_ms: i32,
     pub responses: Vec<DeletableTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DeleteTopicsResponse {
-    fn default() -> DeleteTopicsResponse {
-        DeleteTopicsResponse {
-            throttle_time_ms: 0,
-            responses: Vec::<DeletableTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DeleteTopicsResponse {
@@ -47,10 +37,7 @@ impl Message for DeleteTopicsResponse {
         }
         let flexible = version >= 4;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -54,10 +54,7 @@ impl Message for DescribeAclsResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.resources, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.resources, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -88,25 +85,13 @@ impl Message for DescribeAclsResponse {
 }
 
 /// A part of [`DescribeAclsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AclDescription {
     pub principal: String,
     pub host: String,
     pub operation: i8,
     pub permission_type: i8,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AclDescription {
-    fn default() -> AclDescription {
-        AclDescription {
-            principal: String::default(),
-            host: String::default(),
-            operation: 0,
-            permission_type: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AclDescription {
@@ -187,10 +172,7 @@ impl DescribeAclsResource {
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
         writer.i8(self.pattern_type);
-        writer.array(flexible, &self.acls, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.acls, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

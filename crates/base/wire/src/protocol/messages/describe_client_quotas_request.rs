@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeClientQuotasRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeClientQuotasRequest {
     pub components: Vec<ComponentData>,
     pub strict: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeClientQuotasRequest {
-    fn default() -> DescribeClientQuotasRequest {
-        DescribeClientQuotasRequest {
-            components: Vec::<ComponentData>::default(),
-            strict: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeClientQuotasRequest {
@@ -45,10 +35,7 @@ impl Message for DescribeClientQuotasRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 1;
-        writer.array(flexible, &self.components, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.components, |writer, element| element.encode(writer, version))?;
         writer.bool(self.strict);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);

@@ -54,10 +54,7 @@ impl Message for DescribeClientQuotasResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.nullable_array(flexible, self.entries.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.entries.as_deref(), |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -136,21 +133,11 @@ impl EntityData {
 }
 
 /// A part of [`DescribeClientQuotasResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct EntryData {
     pub entity: Vec<EntityData>,
     pub values: Vec<ValueData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for EntryData {
-    fn default() -> EntryData {
-        EntryData {
-            entity: Vec::<EntityData>::default(),
-            values: Vec::<ValueData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl EntryData {
@@ -167,14 +154,8 @@ impl EntryData {
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
-        writer.array(flexible, &self.entity, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.values, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.values, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -191,17 +172,11 @@ impl EntryData {
 }
 
 /// A part of [`DescribeClientQuotasResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ValueData {
     pub key: String,
     pub value: f64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ValueData {
-    fn default() -> ValueData {
-        ValueData { key: String::default(), value: 0f64, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ValueData {

@@ -32,7 +32,6 @@ impl Message for DescribeClusterRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.include_cluster_authorized_operations = reader.bool()?;
         if version >= 1 {
@@ -41,9 +40,7 @@ impl Message for DescribeClusterRequest {
         if version >= 2 {
             this.include_fenced_brokers = reader.bool()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,7 +48,6 @@ impl Message for DescribeClusterRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.bool(self.include_cluster_authorized_operations);
         if version >= 1 {
             writer.i8(self.endpoint_type);
@@ -65,9 +61,7 @@ impl Message for DescribeClusterRequest {
         if !(version >= 2) && !(!self.include_fenced_brokers) {
             return Err(EncodeError::FieldNotInVersion { field: "include_fenced_brokers", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -54,9 +54,7 @@ impl Message for DescribeClusterResponse {
         this.controller_id = reader.i32()?;
         this.brokers = reader.array(flexible, "brokers", |reader| DescribeClusterBroker::decode(reader, version))?;
         this.cluster_authorized_operations = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -76,14 +74,9 @@ impl Message for DescribeClusterResponse {
         }
         writer.string(flexible, &self.cluster_id)?;
         writer.i32(self.controller_id);
-        writer.array(flexible, &self.brokers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.brokers, |writer, element| element.encode(writer, version))?;
         writer.i32(self.cluster_authorized_operations);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -117,7 +110,7 @@ impl Message for DescribeClusterResponse {
 }
 
 /// A part of [`DescribeClusterResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeClusterBroker {
     pub broker_id: i32,
     pub host: String,
@@ -125,19 +118,6 @@ pub struct DescribeClusterBroker {
     pub rack: Option<String>,
     pub is_fenced: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeClusterBroker {
-    fn default() -> DescribeClusterBroker {
-        DescribeClusterBroker {
-            broker_id: 0,
-            host: String::default(),
-            port: 0,
-            rack: None,
-            is_fenced: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribeClusterBroker {
@@ -151,9 +131,7 @@ impl DescribeClusterBroker {
         if version >= 2 {
             this.is_fenced = reader.bool()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -169,9 +147,7 @@ impl DescribeClusterBroker {
         if !(version >= 2) && !(!self.is_fenced) {
             return Err(EncodeError::FieldNotInVersion { field: "is_fenced", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeConfigsRequest` of Kafka's protocol, versions 1 to 4.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeConfigsRequest {
     pub resources: Vec<DescribeConfigsResource>,
     pub include_synonyms: bool,
     pub include_documentation: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeConfigsRequest {
-    fn default() -> DescribeConfigsRequest {
-        DescribeConfigsRequest {
-            resources: Vec::<DescribeConfigsResource>::default(),
-            include_synonyms: false,
-            include_documentation: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeConfigsRequest {
@@ -50,10 +39,7 @@ impl Message for DescribeConfigsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 4;
-        writer.array(flexible, &self.resources, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.resources, |writer, element| element.encode(writer, version))?;
         writer.bool(self.include_synonyms);
         if version >= 3 {
             writer.bool(self.include_documentation);
@@ -116,10 +102,7 @@ impl DescribeConfigsResource {
         let flexible = version >= 4;
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
-        writer.nullable_array(flexible, self.configuration_keys.as_deref(), |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.configuration_keys.as_deref(), |writer, element| writer.string(flexible, element))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

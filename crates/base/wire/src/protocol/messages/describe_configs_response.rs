@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeConfigsResponse` of Kafka's protocol, versions 1 to 4.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeConfigsResponse {
     pub throttle_time_ms: i32,
     pub results: Vec<DescribeConfigsResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeConfigsResponse {
-    fn default() -> DescribeConfigsResponse {
-        DescribeConfigsResponse {
-            throttle_time_ms: 0,
-            results: Vec::<DescribeConfigsResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeConfigsResponse {
@@ -46,10 +36,7 @@ impl Message for DescribeConfigsResponse {
         }
         let flexible = version >= 4;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -138,10 +125,7 @@ impl DescribeConfigsResourceResult {
         writer.bool(self.read_only);
         writer.i8(self.config_source);
         writer.bool(self.is_sensitive);
-        writer.array(flexible, &self.synonyms, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.synonyms, |writer, element| element.encode(writer, version))?;
         if version >= 3 {
             writer.i8(self.config_type);
         }
@@ -218,10 +202,7 @@ impl DescribeConfigsResult {
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
-        writer.array(flexible, &self.configs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.configs, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -42,10 +42,7 @@ impl Message for DescribeDelegationTokenRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.nullable_array(flexible, self.owners.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.owners.as_deref(), |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -64,21 +61,11 @@ impl Message for DescribeDelegationTokenRequest {
 }
 
 /// A part of [`DescribeDelegationTokenRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeDelegationTokenOwner {
     pub principal_type: String,
     pub principal_name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeDelegationTokenOwner {
-    fn default() -> DescribeDelegationTokenOwner {
-        DescribeDelegationTokenOwner {
-            principal_type: String::default(),
-            principal_name: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribeDelegationTokenOwner {

@@ -5,23 +5,12 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `DescribeDelegationTokenResponse` of Kafka's protocol, versions 1 to 3.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeDelegationTokenResponse {
     pub error_code: i16,
     pub tokens: Vec<DescribedDelegationToken>,
     pub throttle_time_ms: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeDelegationTokenResponse {
-    fn default() -> DescribeDelegationTokenResponse {
-        DescribeDelegationTokenResponse {
-            error_code: 0,
-            tokens: Vec::<DescribedDelegationToken>::default(),
-            throttle_time_ms: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeDelegationTokenResponse {
@@ -50,10 +39,7 @@ impl Message for DescribeDelegationTokenResponse {
         }
         let flexible = version >= 2;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.tokens, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.tokens, |writer, element| element.encode(writer, version))?;
         writer.i32(self.throttle_time_ms);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -84,7 +70,7 @@ impl Message for DescribeDelegationTokenResponse {
 }
 
 /// A part of [`DescribeDelegationTokenResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribedDelegationToken {
     pub principal_type: String,
     pub principal_name: String,
@@ -97,24 +83,6 @@ pub struct DescribedDelegationToken {
     pub hmac: Bytes,
     pub renewers: Vec<DescribedDelegationTokenRenewer>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribedDelegationToken {
-    fn default() -> DescribedDelegationToken {
-        DescribedDelegationToken {
-            principal_type: String::default(),
-            principal_name: String::default(),
-            token_requester_principal_type: String::default(),
-            token_requester_principal_name: String::default(),
-            issue_timestamp: 0,
-            expiry_timestamp: 0,
-            max_timestamp: 0,
-            token_id: String::default(),
-            hmac: Bytes::default(),
-            renewers: Vec::<DescribedDelegationTokenRenewer>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribedDelegationToken {
@@ -162,10 +130,7 @@ impl DescribedDelegationToken {
         writer.i64(self.max_timestamp);
         writer.string(flexible, &self.token_id)?;
         writer.bytes(flexible, &self.hmac)?;
-        writer.array(flexible, &self.renewers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.renewers, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -194,21 +159,11 @@ impl DescribedDelegationToken {
 }
 
 /// A part of [`DescribeDelegationTokenResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribedDelegationTokenRenewer {
     pub principal_type: String,
     pub principal_name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribedDelegationTokenRenewer {
-    fn default() -> DescribedDelegationTokenRenewer {
-        DescribedDelegationTokenRenewer {
-            principal_type: String::default(),
-            principal_name: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribedDelegationTokenRenewer {

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeGroupsRequest` of Kafka's protocol, versions 0 to 6.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeGroupsRequest {
     pub groups: Vec<String>,
     pub include_authorized_operations: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeGroupsRequest {
-    fn default() -> DescribeGroupsRequest {
-        DescribeGroupsRequest {
-            groups: Vec::<String>::default(),
-            include_authorized_operations: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeGroupsRequest {
@@ -47,10 +37,7 @@ impl Message for DescribeGroupsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 5;
-        writer.array(flexible, &self.groups, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.groups, |writer, element| writer.string(flexible, element))?;
         if version >= 3 {
             writer.bool(self.include_authorized_operations);
         }

@@ -5,21 +5,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `DescribeGroupsResponse` of Kafka's protocol, versions 0 to 6.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeGroupsResponse {
     pub throttle_time_ms: i32,
     pub groups: Vec<DescribedGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeGroupsResponse {
-    fn default() -> DescribeGroupsResponse {
-        DescribeGroupsResponse {
-            throttle_time_ms: 0,
-            groups: Vec::<DescribedGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeGroupsResponse {
@@ -51,10 +41,7 @@ impl Message for DescribeGroupsResponse {
         if version >= 1 {
             writer.i32(self.throttle_time_ms);
         }
-        writer.array(flexible, &self.groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -151,10 +138,7 @@ impl DescribedGroup {
         writer.string(flexible, &self.group_state)?;
         writer.string(flexible, &self.protocol_type)?;
         writer.string(flexible, &self.protocol_data)?;
-        writer.array(flexible, &self.members, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
         if version >= 3 {
             writer.i32(self.authorized_operations);
         }
@@ -191,7 +175,7 @@ impl DescribedGroup {
 }
 
 /// A part of [`DescribeGroupsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribedGroupMember {
     pub member_id: String,
     pub group_instance_id: Option<String>,
@@ -200,20 +184,6 @@ pub struct DescribedGroupMember {
     pub member_metadata: Bytes,
     pub member_assignment: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribedGroupMember {
-    fn default() -> DescribedGroupMember {
-        DescribedGroupMember {
-            member_id: String::default(),
-            group_instance_id: None,
-            client_id: String::default(),
-            client_host: String::default(),
-            member_metadata: Bytes::default(),
-            member_assignment: Bytes::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribedGroupMember {

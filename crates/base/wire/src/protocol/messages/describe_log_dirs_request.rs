@@ -39,10 +39,7 @@ impl Message for DescribeLogDirsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 2;
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -61,21 +58,11 @@ impl Message for DescribeLogDirsRequest {
 }
 
 /// A part of [`DescribeLogDirsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribableLogDirTopic {
     pub topic: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribableLogDirTopic {
-    fn default() -> DescribableLogDirTopic {
-        DescribableLogDirTopic {
-            topic: String::default(),
-            partitions: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribableLogDirTopic {

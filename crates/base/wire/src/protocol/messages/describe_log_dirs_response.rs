@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeLogDirsResponse` of Kafka's protocol, versions 1 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeLogDirsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub results: Vec<DescribeLogDirsResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeLogDirsResponse {
-    fn default() -> DescribeLogDirsResponse {
-        DescribeLogDirsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            results: Vec::<DescribeLogDirsResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeLogDirsResponse {
@@ -54,10 +43,7 @@ impl Message for DescribeLogDirsResponse {
         if version >= 3 {
             writer.i16(self.error_code);
         }
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -92,25 +78,13 @@ impl Message for DescribeLogDirsResponse {
 }
 
 /// A part of [`DescribeLogDirsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeLogDirsPartition {
     pub partition_index: i32,
     pub partition_size: i64,
     pub offset_lag: i64,
     pub is_future_key: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeLogDirsPartition {
-    fn default() -> DescribeLogDirsPartition {
-        DescribeLogDirsPartition {
-            partition_index: 0,
-            partition_size: 0,
-            offset_lag: 0,
-            is_future_key: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribeLogDirsPartition {
@@ -202,10 +176,7 @@ impl DescribeLogDirsResult {
         let flexible = version >= 2;
         writer.i16(self.error_code);
         writer.string(flexible, &self.log_dir)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if version >= 4 {
             writer.i64(self.total_bytes);
         }
@@ -245,21 +216,11 @@ impl DescribeLogDirsResult {
 }
 
 /// A part of [`DescribeLogDirsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeLogDirsTopic {
     pub name: String,
     pub partitions: Vec<DescribeLogDirsPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeLogDirsTopic {
-    fn default() -> DescribeLogDirsTopic {
-        DescribeLogDirsTopic {
-            name: String::default(),
-            partitions: Vec::<DescribeLogDirsPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribeLogDirsTopic {
@@ -277,10 +238,7 @@ impl DescribeLogDirsTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeProducersRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeProducersRequest {
     pub topics: Vec<TopicRequest>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeProducersRequest {
-    fn default() -> DescribeProducersRequest {
-        DescribeProducersRequest { topics: Vec::<TopicRequest>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for DescribeProducersRequest {
@@ -28,9 +22,7 @@ impl Message for DescribeProducersRequest {
         let flexible = true;
         let mut this = Self::default();
         this.topics = reader.array(flexible, "topics", |reader| TopicRequest::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -39,13 +31,8 @@ impl Message for DescribeProducersRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -58,17 +45,11 @@ impl Message for DescribeProducersRequest {
 }
 
 /// A part of [`DescribeProducersRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicRequest {
     pub name: String,
     pub partition_indexes: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicRequest {
-    fn default() -> TopicRequest {
-        TopicRequest { name: String::default(), partition_indexes: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicRequest {
@@ -77,9 +58,7 @@ impl TopicRequest {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -90,9 +69,7 @@ impl TopicRequest {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeProducersResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeProducersResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<TopicResponse>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeProducersResponse {
-    fn default() -> DescribeProducersResponse {
-        DescribeProducersResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<TopicResponse>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeProducersResponse {
@@ -34,9 +24,7 @@ impl Message for DescribeProducersResponse {
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicResponse::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -46,13 +34,8 @@ impl Message for DescribeProducersResponse {
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -80,25 +63,13 @@ impl Message for DescribeProducersResponse {
 }
 
 /// A part of [`DescribeProducersResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionResponse {
     pub partition_index: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub active_producers: Vec<ProducerState>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionResponse {
-    fn default() -> PartitionResponse {
-        PartitionResponse {
-            partition_index: 0,
-            error_code: 0,
-            error_message: None,
-            active_producers: Vec::<ProducerState>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionResponse {
@@ -109,9 +80,7 @@ impl PartitionResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.active_producers = reader.array(flexible, "active_producers", |reader| ProducerState::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -120,13 +89,8 @@ impl PartitionResponse {
         writer.i32(self.partition_index);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.active_producers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.active_producers, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -173,7 +137,6 @@ impl Default for ProducerState {
 
 impl ProducerState {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.producer_id = reader.i64()?;
         this.producer_epoch = reader.i32()?;
@@ -181,23 +144,18 @@ impl ProducerState {
         this.last_timestamp = reader.i64()?;
         this.coordinator_epoch = reader.i32()?;
         this.current_txn_start_offset = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i64(self.producer_id);
         writer.i32(self.producer_epoch);
         writer.i32(self.last_sequence);
         writer.i64(self.last_timestamp);
         writer.i32(self.coordinator_epoch);
         writer.i64(self.current_txn_start_offset);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -215,21 +173,11 @@ impl ProducerState {
 }
 
 /// A part of [`DescribeProducersResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicResponse {
     pub name: String,
     pub partitions: Vec<PartitionResponse>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicResponse {
-    fn default() -> TopicResponse {
-        TopicResponse {
-            name: String::default(),
-            partitions: Vec::<PartitionResponse>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicResponse {
@@ -238,22 +186,15 @@ impl TopicResponse {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionResponse::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeQuorumRequest` of Kafka's protocol, versions 0 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeQuorumRequest {
     pub topics: Vec<TopicData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeQuorumRequest {
-    fn default() -> DescribeQuorumRequest {
-        DescribeQuorumRequest { topics: Vec::<TopicData>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for DescribeQuorumRequest {
@@ -28,9 +22,7 @@ impl Message for DescribeQuorumRequest {
         let flexible = true;
         let mut this = Self::default();
         this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -39,13 +31,8 @@ impl Message for DescribeQuorumRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -58,35 +45,23 @@ impl Message for DescribeQuorumRequest {
 }
 
 /// A part of [`DescribeQuorumRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData { partition_index: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl PartitionData {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition_index = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition_index);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -99,21 +74,11 @@ impl PartitionData {
 }
 
 /// A part of [`DescribeQuorumRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic_name: String,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData {
-            topic_name: String::default(),
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicData {
@@ -122,22 +87,15 @@ impl TopicData {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

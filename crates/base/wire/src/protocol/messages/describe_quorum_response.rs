@@ -45,9 +45,7 @@ impl Message for DescribeQuorumResponse {
         if version >= 2 {
             this.nodes = reader.array(flexible, "nodes", |reader| Node::decode(reader, version))?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -60,22 +58,14 @@ impl Message for DescribeQuorumResponse {
         if version >= 2 {
             writer.nullable_string(flexible, self.error_message.as_deref())?;
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if version >= 2 {
-            writer.array(flexible, &self.nodes, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.nodes, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 2) && !(self.nodes.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "nodes", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -102,18 +92,12 @@ impl Message for DescribeQuorumResponse {
 }
 
 /// A part of [`DescribeQuorumResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Listener {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Listener {
-    fn default() -> Listener {
-        Listener { name: String::default(), host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Listener {
@@ -129,9 +113,7 @@ impl Listener {
         if version >= 2 {
             this.port = reader.u16()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -155,9 +137,7 @@ impl Listener {
         if !(version >= 2) && !(self.port == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "port", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -178,17 +158,11 @@ impl Listener {
 }
 
 /// A part of [`DescribeQuorumResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Node {
     pub node_id: i32,
     pub listeners: Vec<Listener>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Node {
-    fn default() -> Node {
-        Node { node_id: 0, listeners: Vec::<Listener>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Node {
@@ -201,9 +175,7 @@ impl Node {
         if version >= 2 {
             this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -216,17 +188,12 @@ impl Node {
             return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
         }
         if version >= 2 {
-            writer.array(flexible, &self.listeners, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 2) && !(self.listeners.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "listeners", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -287,9 +254,7 @@ impl PartitionData {
         this.high_watermark = reader.i64()?;
         this.current_voters = reader.array(flexible, "current_voters", |reader| ReplicaState::decode(reader, version))?;
         this.observers = reader.array(flexible, "observers", |reader| ReplicaState::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -303,17 +268,9 @@ impl PartitionData {
         writer.i32(self.leader_id);
         writer.i32(self.leader_epoch);
         writer.i64(self.high_watermark);
-        writer.array(flexible, &self.current_voters, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.observers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.current_voters, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.observers, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -364,7 +321,6 @@ impl Default for ReplicaState {
 
 impl ReplicaState {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.replica_id = reader.i32()?;
         if version >= 2 {
@@ -377,14 +333,11 @@ impl ReplicaState {
         if version >= 1 {
             this.last_caught_up_timestamp = reader.i64()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.replica_id);
         if version >= 2 {
             writer.uuid(self.replica_directory_id);
@@ -399,9 +352,7 @@ impl ReplicaState {
         if version >= 1 {
             writer.i64(self.last_caught_up_timestamp);
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -424,21 +375,11 @@ impl ReplicaState {
 }
 
 /// A part of [`DescribeQuorumResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic_name: String,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData {
-            topic_name: String::default(),
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicData {
@@ -447,22 +388,15 @@ impl TopicData {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,19 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeShareGroupOffsetsRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeShareGroupOffsetsRequest {
     pub groups: Vec<DescribeShareGroupOffsetsRequestGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeShareGroupOffsetsRequest {
-    fn default() -> DescribeShareGroupOffsetsRequest {
-        DescribeShareGroupOffsetsRequest {
-            groups: Vec::<DescribeShareGroupOffsetsRequestGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeShareGroupOffsetsRequest {
@@ -31,9 +22,7 @@ impl Message for DescribeShareGroupOffsetsRequest {
         let flexible = true;
         let mut this = Self::default();
         this.groups = reader.array(flexible, "groups", |reader| DescribeShareGroupOffsetsRequestGroup::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -42,13 +31,8 @@ impl Message for DescribeShareGroupOffsetsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -84,22 +68,15 @@ impl DescribeShareGroupOffsetsRequestGroup {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.nullable_array(flexible, |reader| DescribeShareGroupOffsetsRequestTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -116,21 +93,11 @@ impl DescribeShareGroupOffsetsRequestGroup {
 }
 
 /// A part of [`DescribeShareGroupOffsetsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeShareGroupOffsetsRequestTopic {
     pub topic_name: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeShareGroupOffsetsRequestTopic {
-    fn default() -> DescribeShareGroupOffsetsRequestTopic {
-        DescribeShareGroupOffsetsRequestTopic {
-            topic_name: String::default(),
-            partitions: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribeShareGroupOffsetsRequestTopic {
@@ -139,9 +106,7 @@ impl DescribeShareGroupOffsetsRequestTopic {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -152,9 +117,7 @@ impl DescribeShareGroupOffsetsRequestTopic {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

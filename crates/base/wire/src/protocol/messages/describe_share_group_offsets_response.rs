@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeShareGroupOffsetsResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeShareGroupOffsetsResponse {
     pub throttle_time_ms: i32,
     pub groups: Vec<DescribeShareGroupOffsetsResponseGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeShareGroupOffsetsResponse {
-    fn default() -> DescribeShareGroupOffsetsResponse {
-        DescribeShareGroupOffsetsResponse {
-            throttle_time_ms: 0,
-            groups: Vec::<DescribeShareGroupOffsetsResponseGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeShareGroupOffsetsResponse {
@@ -35,9 +25,7 @@ impl Message for DescribeShareGroupOffsetsResponse {
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.groups = reader.array(flexible, "groups", |reader| DescribeShareGroupOffsetsResponseGroup::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -47,13 +35,8 @@ impl Message for DescribeShareGroupOffsetsResponse {
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -81,25 +64,13 @@ impl Message for DescribeShareGroupOffsetsResponse {
 }
 
 /// A part of [`DescribeShareGroupOffsetsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeShareGroupOffsetsResponseGroup {
     pub group_id: String,
     pub topics: Vec<DescribeShareGroupOffsetsResponseTopic>,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeShareGroupOffsetsResponseGroup {
-    fn default() -> DescribeShareGroupOffsetsResponseGroup {
-        DescribeShareGroupOffsetsResponseGroup {
-            group_id: String::default(),
-            topics: Vec::<DescribeShareGroupOffsetsResponseTopic>::default(),
-            error_code: 0,
-            error_message: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribeShareGroupOffsetsResponseGroup {
@@ -110,24 +81,17 @@ impl DescribeShareGroupOffsetsResponseGroup {
         this.topics = reader.array(flexible, "topics", |reader| DescribeShareGroupOffsetsResponseTopic::decode(reader, version))?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -187,9 +151,7 @@ impl DescribeShareGroupOffsetsResponsePartition {
         }
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -203,9 +165,7 @@ impl DescribeShareGroupOffsetsResponsePartition {
         }
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -229,23 +189,12 @@ impl DescribeShareGroupOffsetsResponsePartition {
 }
 
 /// A part of [`DescribeShareGroupOffsetsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeShareGroupOffsetsResponseTopic {
     pub topic_name: String,
     pub topic_id: Uuid,
     pub partitions: Vec<DescribeShareGroupOffsetsResponsePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeShareGroupOffsetsResponseTopic {
-    fn default() -> DescribeShareGroupOffsetsResponseTopic {
-        DescribeShareGroupOffsetsResponseTopic {
-            topic_name: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<DescribeShareGroupOffsetsResponsePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl DescribeShareGroupOffsetsResponseTopic {
@@ -256,9 +205,7 @@ impl DescribeShareGroupOffsetsResponseTopic {
         this.topic_id = reader.uuid()?;
         this.partitions =
             reader.array(flexible, "partitions", |reader| DescribeShareGroupOffsetsResponsePartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -266,13 +213,8 @@ impl DescribeShareGroupOffsetsResponseTopic {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -37,9 +37,7 @@ impl Message for DescribeTopicPartitionsRequest {
         this.topics = reader.array(flexible, "topics", |reader| TopicRequest::decode(reader, version))?;
         this.response_partition_limit = reader.i32()?;
         this.cursor = if reader.i8()? < 0 { None } else { Some(Cursor::decode(reader, version)?) };
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -48,10 +46,7 @@ impl Message for DescribeTopicPartitionsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         writer.i32(self.response_partition_limit);
         match &self.cursor {
             None => writer.i8(-1),
@@ -60,9 +55,7 @@ impl Message for DescribeTopicPartitionsRequest {
                 value.encode(writer, version)?;
             }
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -77,17 +70,11 @@ impl Message for DescribeTopicPartitionsRequest {
 }
 
 /// A part of [`DescribeTopicPartitionsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Cursor {
     pub topic_name: String,
     pub partition_index: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Cursor {
-    fn default() -> Cursor {
-        Cursor { topic_name: String::default(), partition_index: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Cursor {
@@ -96,9 +83,7 @@ impl Cursor {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partition_index = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -106,9 +91,7 @@ impl Cursor {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
         writer.i32(self.partition_index);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -122,16 +105,10 @@ impl Cursor {
 }
 
 /// A part of [`DescribeTopicPartitionsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicRequest {
     pub name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicRequest {
-    fn default() -> TopicRequest {
-        TopicRequest { name: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicRequest {
@@ -139,18 +116,14 @@ impl TopicRequest {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,23 +5,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeTopicPartitionsResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeTopicPartitionsResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<DescribeTopicPartitionsResponseTopic>,
     pub next_cursor: Option<Cursor>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeTopicPartitionsResponse {
-    fn default() -> DescribeTopicPartitionsResponse {
-        DescribeTopicPartitionsResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<DescribeTopicPartitionsResponseTopic>::default(),
-            next_cursor: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeTopicPartitionsResponse {
@@ -38,9 +27,7 @@ impl Message for DescribeTopicPartitionsResponse {
         this.throttle_time_ms = reader.i32()?;
         this.topics = reader.array(flexible, "topics", |reader| DescribeTopicPartitionsResponseTopic::decode(reader, version))?;
         this.next_cursor = if reader.i8()? < 0 { None } else { Some(Cursor::decode(reader, version)?) };
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -50,10 +37,7 @@ impl Message for DescribeTopicPartitionsResponse {
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         match &self.next_cursor {
             None => writer.i8(-1),
             Some(value) => {
@@ -61,9 +45,7 @@ impl Message for DescribeTopicPartitionsResponse {
                 value.encode(writer, version)?;
             }
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -92,17 +74,11 @@ impl Message for DescribeTopicPartitionsResponse {
 }
 
 /// A part of [`DescribeTopicPartitionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Cursor {
     pub topic_name: String,
     pub partition_index: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Cursor {
-    fn default() -> Cursor {
-        Cursor { topic_name: String::default(), partition_index: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Cursor {
@@ -111,9 +87,7 @@ impl Cursor {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partition_index = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -121,9 +95,7 @@ impl Cursor {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
         writer.i32(self.partition_index);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -181,9 +153,7 @@ impl DescribeTopicPartitionsResponsePartition {
         this.eligible_leader_replicas = reader.nullable_array(flexible, |reader| reader.i32())?;
         this.last_known_elr = reader.nullable_array(flexible, |reader| reader.i32())?;
         this.offline_replicas = reader.array(flexible, "offline_replicas", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -213,9 +183,7 @@ impl DescribeTopicPartitionsResponsePartition {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -282,9 +250,7 @@ impl DescribeTopicPartitionsResponseTopic {
         this.partitions =
             reader.array(flexible, "partitions", |reader| DescribeTopicPartitionsResponsePartition::decode(reader, version))?;
         this.topic_authorized_operations = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -294,14 +260,9 @@ impl DescribeTopicPartitionsResponseTopic {
         writer.nullable_string(flexible, self.name.as_deref())?;
         writer.uuid(self.topic_id);
         writer.bool(self.is_internal);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         writer.i32(self.topic_authorized_operations);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

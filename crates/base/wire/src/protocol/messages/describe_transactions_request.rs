@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeTransactionsRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeTransactionsRequest {
     pub transactional_ids: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeTransactionsRequest {
-    fn default() -> DescribeTransactionsRequest {
-        DescribeTransactionsRequest { transactional_ids: Vec::<String>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for DescribeTransactionsRequest {
@@ -28,9 +22,7 @@ impl Message for DescribeTransactionsRequest {
         let flexible = true;
         let mut this = Self::default();
         this.transactional_ids = reader.array(flexible, "transactional_ids", |reader| reader.string(flexible, "element"))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -39,13 +31,8 @@ impl Message for DescribeTransactionsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.transactional_ids, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.transactional_ids, |writer, element| writer.string(flexible, element))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

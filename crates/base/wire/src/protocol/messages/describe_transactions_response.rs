@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `DescribeTransactionsResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescribeTransactionsResponse {
     pub throttle_time_ms: i32,
     pub transaction_states: Vec<TransactionState>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for DescribeTransactionsResponse {
-    fn default() -> DescribeTransactionsResponse {
-        DescribeTransactionsResponse {
-            throttle_time_ms: 0,
-            transaction_states: Vec::<TransactionState>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for DescribeTransactionsResponse {
@@ -34,9 +24,7 @@ impl Message for DescribeTransactionsResponse {
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.transaction_states = reader.array(flexible, "transaction_states", |reader| TransactionState::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -46,13 +34,8 @@ impl Message for DescribeTransactionsResponse {
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.transaction_states, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.transaction_states, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -80,17 +63,11 @@ impl Message for DescribeTransactionsResponse {
 }
 
 /// A part of [`DescribeTransactionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData { topic: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicData {
@@ -99,9 +76,7 @@ impl TopicData {
         let mut this = Self::default();
         this.topic = reader.string(flexible, "topic")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -112,9 +87,7 @@ impl TopicData {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -128,7 +101,7 @@ impl TopicData {
 }
 
 /// A part of [`DescribeTransactionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TransactionState {
     pub error_code: i16,
     pub transactional_id: String,
@@ -139,22 +112,6 @@ pub struct TransactionState {
     pub producer_epoch: i16,
     pub topics: Vec<TopicData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TransactionState {
-    fn default() -> TransactionState {
-        TransactionState {
-            error_code: 0,
-            transactional_id: String::default(),
-            transaction_state: String::default(),
-            transaction_timeout_ms: 0,
-            transaction_start_time_ms: 0,
-            producer_id: 0,
-            producer_epoch: 0,
-            topics: Vec::<TopicData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TransactionState {
@@ -169,9 +126,7 @@ impl TransactionState {
         this.producer_id = reader.i64()?;
         this.producer_epoch = reader.i16()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -184,13 +139,8 @@ impl TransactionState {
         writer.i64(self.transaction_start_time_ms);
         writer.i64(self.producer_id);
         writer.i16(self.producer_epoch);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

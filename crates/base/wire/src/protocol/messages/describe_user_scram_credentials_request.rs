@@ -28,9 +28,7 @@ impl Message for DescribeUserScramCredentialsRequest {
         let flexible = true;
         let mut this = Self::default();
         this.users = reader.nullable_array(flexible, |reader| UserName::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -39,13 +37,8 @@ impl Message for DescribeUserScramCredentialsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.nullable_array(flexible, self.users.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.nullable_array(flexible, self.users.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -61,16 +54,10 @@ impl Message for DescribeUserScramCredentialsRequest {
 }
 
 /// A part of [`DescribeUserScramCredentialsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct UserName {
     pub name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for UserName {
-    fn default() -> UserName {
-        UserName { name: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl UserName {
@@ -78,18 +65,14 @@ impl UserName {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

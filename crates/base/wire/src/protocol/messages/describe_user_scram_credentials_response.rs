@@ -40,9 +40,7 @@ impl Message for DescribeUserScramCredentialsResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.results = reader.array(flexible, "results", |reader| DescribeUserScramCredentialsResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -54,13 +52,8 @@ impl Message for DescribeUserScramCredentialsResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -91,38 +84,26 @@ impl Message for DescribeUserScramCredentialsResponse {
 }
 
 /// A part of [`DescribeUserScramCredentialsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CredentialInfo {
     pub mechanism: i8,
     pub iterations: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for CredentialInfo {
-    fn default() -> CredentialInfo {
-        CredentialInfo { mechanism: 0, iterations: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl CredentialInfo {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.mechanism = reader.i8()?;
         this.iterations = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i8(self.mechanism);
         writer.i32(self.iterations);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -165,9 +146,7 @@ impl DescribeUserScramCredentialsResult {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.credential_infos = reader.array(flexible, "credential_infos", |reader| CredentialInfo::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -176,13 +155,8 @@ impl DescribeUserScramCredentialsResult {
         writer.string(flexible, &self.user)?;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.credential_infos, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.credential_infos, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -56,10 +56,7 @@ impl Message for ElectLeadersRequest {
         if !(version >= 1) && !(self.election_type == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "election_type", version });
         }
-        writer.nullable_array(flexible, self.topic_partitions.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.topic_partitions.as_deref(), |writer, element| element.encode(writer, version))?;
         writer.i32(self.timeout_ms);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -83,17 +80,11 @@ impl Message for ElectLeadersRequest {
 }
 
 /// A part of [`ElectLeadersRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartitions {
     pub topic: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartitions {
-    fn default() -> TopicPartitions {
-        TopicPartitions { topic: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartitions {

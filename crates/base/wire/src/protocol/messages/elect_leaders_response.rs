@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ElectLeadersResponse` of Kafka's protocol, versions 0 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ElectLeadersResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub replica_election_results: Vec<ReplicaElectionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ElectLeadersResponse {
-    fn default() -> ElectLeadersResponse {
-        ElectLeadersResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            replica_election_results: Vec::<ReplicaElectionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ElectLeadersResponse {
@@ -58,10 +47,7 @@ impl Message for ElectLeadersResponse {
         if !(version >= 1) && !(self.error_code == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
         }
-        writer.array(flexible, &self.replica_election_results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.replica_election_results, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -154,21 +140,11 @@ impl PartitionResult {
 }
 
 /// A part of [`ElectLeadersResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReplicaElectionResult {
     pub topic: String,
     pub partition_result: Vec<PartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReplicaElectionResult {
-    fn default() -> ReplicaElectionResult {
-        ReplicaElectionResult {
-            topic: String::default(),
-            partition_result: Vec::<PartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ReplicaElectionResult {
@@ -186,10 +162,7 @@ impl ReplicaElectionResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.topic)?;
-        writer.array(flexible, &self.partition_result, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partition_result, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -5,23 +5,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `EndQuorumEpochRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct EndQuorumEpochRequest {
     pub cluster_id: Option<String>,
     pub topics: Vec<TopicData>,
     pub leader_endpoints: Vec<LeaderEndpoint>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for EndQuorumEpochRequest {
-    fn default() -> EndQuorumEpochRequest {
-        EndQuorumEpochRequest {
-            cluster_id: None,
-            topics: Vec::<TopicData>::default(),
-            leader_endpoints: Vec::<LeaderEndpoint>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for EndQuorumEpochRequest {
@@ -52,15 +41,9 @@ impl Message for EndQuorumEpochRequest {
         }
         let flexible = version >= 1;
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if version >= 1 {
-            writer.array(flexible, &self.leader_endpoints, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.leader_endpoints, |writer, element| element.encode(writer, version))?;
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -81,18 +64,12 @@ impl Message for EndQuorumEpochRequest {
 }
 
 /// A part of [`EndQuorumEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaderEndpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LeaderEndpoint {
-    fn default() -> LeaderEndpoint {
-        LeaderEndpoint { name: String::default(), host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl LeaderEndpoint {
@@ -157,7 +134,7 @@ impl LeaderEndpoint {
 }
 
 /// A part of [`EndQuorumEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub leader_id: i32,
@@ -165,19 +142,6 @@ pub struct PartitionData {
     pub preferred_successors: Vec<i32>,
     pub preferred_candidates: Vec<ReplicaInfo>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData {
-            partition_index: 0,
-            leader_id: 0,
-            leader_epoch: 0,
-            preferred_successors: Vec::<i32>::default(),
-            preferred_candidates: Vec::<ReplicaInfo>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionData {
@@ -211,10 +175,7 @@ impl PartitionData {
             })?;
         }
         if version >= 1 {
-            writer.array(flexible, &self.preferred_candidates, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.preferred_candidates, |writer, element| element.encode(writer, version))?;
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -239,17 +200,11 @@ impl PartitionData {
 }
 
 /// A part of [`EndQuorumEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReplicaInfo {
     pub candidate_id: i32,
     pub candidate_directory_id: Uuid,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReplicaInfo {
-    fn default() -> ReplicaInfo {
-        ReplicaInfo { candidate_id: 0, candidate_directory_id: Uuid::ZERO, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ReplicaInfo {
@@ -302,21 +257,11 @@ impl ReplicaInfo {
 }
 
 /// A part of [`EndQuorumEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicData {
     pub topic_name: String,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicData {
-    fn default() -> TopicData {
-        TopicData {
-            topic_name: String::default(),
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicData {
@@ -334,10 +279,7 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `EndTxnMarker` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct EndTxnMarker {
     pub coordinator_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for EndTxnMarker {
-    fn default() -> EndTxnMarker {
-        EndTxnMarker { coordinator_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for EndTxnMarker {

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `EndTxnRequest` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct EndTxnRequest {
     pub transactional_id: String,
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub committed: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for EndTxnRequest {
-    fn default() -> EndTxnRequest {
-        EndTxnRequest {
-            transactional_id: String::default(),
-            producer_id: 0,
-            producer_epoch: 0,
-            committed: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for EndTxnRequest {

@@ -38,9 +38,7 @@ impl Message for EnvelopeRequest {
         this.request_data = reader.bytes(flexible, "request_data")?;
         this.request_principal = reader.nullable_bytes(flexible)?;
         this.client_host_address = reader.bytes(flexible, "client_host_address")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -52,9 +50,7 @@ impl Message for EnvelopeRequest {
         writer.bytes(flexible, &self.request_data)?;
         writer.nullable_bytes(flexible, self.request_principal.as_ref())?;
         writer.bytes(flexible, &self.client_host_address)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,17 +5,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `EnvelopeResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct EnvelopeResponse {
     pub response_data: Option<Bytes>,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for EnvelopeResponse {
-    fn default() -> EnvelopeResponse {
-        EnvelopeResponse { response_data: None, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for EnvelopeResponse {
@@ -31,9 +25,7 @@ impl Message for EnvelopeResponse {
         let mut this = Self::default();
         this.response_data = reader.nullable_bytes(flexible)?;
         this.error_code = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -44,9 +36,7 @@ impl Message for EnvelopeResponse {
         let flexible = true;
         writer.nullable_bytes(flexible, self.response_data.as_ref())?;
         writer.i16(self.error_code);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

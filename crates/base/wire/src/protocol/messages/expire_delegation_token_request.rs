@@ -5,17 +5,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `ExpireDelegationTokenRequest` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ExpireDelegationTokenRequest {
     pub hmac: Bytes,
     pub expiry_time_period_ms: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ExpireDelegationTokenRequest {
-    fn default() -> ExpireDelegationTokenRequest {
-        ExpireDelegationTokenRequest { hmac: Bytes::default(), expiry_time_period_ms: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ExpireDelegationTokenRequest {

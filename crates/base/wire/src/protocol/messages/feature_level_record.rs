@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `FeatureLevelRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FeatureLevelRecord {
     pub name: String,
     pub feature_level: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FeatureLevelRecord {
-    fn default() -> FeatureLevelRecord {
-        FeatureLevelRecord { name: String::default(), feature_level: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for FeatureLevelRecord {
@@ -30,9 +24,7 @@ impl Message for FeatureLevelRecord {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.feature_level = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -43,9 +35,7 @@ impl Message for FeatureLevelRecord {
         let flexible = true;
         writer.string(flexible, &self.name)?;
         writer.i16(self.feature_level);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

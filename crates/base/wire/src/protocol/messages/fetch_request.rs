@@ -111,15 +111,9 @@ impl Message for FetchRequest {
         if version >= 7 {
             writer.i32(self.session_epoch);
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if version >= 7 {
-            writer.array(flexible, &self.forgotten_topics_data, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.forgotten_topics_data, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 7) && !(self.forgotten_topics_data.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "forgotten_topics_data", version });
@@ -300,23 +294,12 @@ impl FetchPartition {
 }
 
 /// A part of [`FetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FetchTopic {
     pub topic: String,
     pub topic_id: Uuid,
     pub partitions: Vec<FetchPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FetchTopic {
-    fn default() -> FetchTopic {
-        FetchTopic {
-            topic: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<FetchPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl FetchTopic {
@@ -344,10 +327,7 @@ impl FetchTopic {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -369,23 +349,12 @@ impl FetchTopic {
 }
 
 /// A part of [`FetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ForgottenTopic {
     pub topic: String,
     pub topic_id: Uuid,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ForgottenTopic {
-    fn default() -> ForgottenTopic {
-        ForgottenTopic {
-            topic: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ForgottenTopic {

@@ -6,7 +6,7 @@ use crate::protocol::records::Records;
 use serde_json::{Map, Value};
 
 /// `FetchResponse` of Kafka's protocol, versions 4 to 18.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FetchResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -14,19 +14,6 @@ pub struct FetchResponse {
     pub responses: Vec<FetchableTopicResponse>,
     pub node_endpoints: Vec<NodeEndpoint>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FetchResponse {
-    fn default() -> FetchResponse {
-        FetchResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            session_id: 0,
-            responses: Vec::<FetchableTopicResponse>::default(),
-            node_endpoints: Vec::<NodeEndpoint>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for FetchResponse {
@@ -77,10 +64,7 @@ impl Message for FetchResponse {
         if !(version >= 7) && !(self.session_id == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "session_id", version });
         }
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
         if !(version >= 16) && !(self.node_endpoints.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
         }
@@ -88,10 +72,7 @@ impl Message for FetchResponse {
             let mut fields = Vec::new();
             if version >= 16 && !(self.node_endpoints.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.node_endpoints, |writer, element| {
-                        element.encode(writer, version)?;
-                        Ok(())
-                    })?;
+                    writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
                     Ok(())
                 })?);
             }
@@ -134,17 +115,11 @@ impl Message for FetchResponse {
 }
 
 /// A part of [`FetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AbortedTransaction {
     pub producer_id: i64,
     pub first_offset: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AbortedTransaction {
-    fn default() -> AbortedTransaction {
-        AbortedTransaction { producer_id: 0, first_offset: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl AbortedTransaction {
@@ -242,23 +217,12 @@ impl EpochEndOffset {
 }
 
 /// A part of [`FetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FetchableTopicResponse {
     pub topic: String,
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FetchableTopicResponse {
-    fn default() -> FetchableTopicResponse {
-        FetchableTopicResponse {
-            topic: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl FetchableTopicResponse {
@@ -286,10 +250,7 @@ impl FetchableTopicResponse {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -380,19 +341,13 @@ impl LeaderIdAndEpoch {
 }
 
 /// A part of [`FetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeEndpoint {
     pub node_id: i32,
     pub host: String,
     pub port: i32,
     pub rack: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for NodeEndpoint {
-    fn default() -> NodeEndpoint {
-        NodeEndpoint { node_id: 0, host: String::default(), port: 0, rack: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl NodeEndpoint {
@@ -552,10 +507,7 @@ impl PartitionData {
         if !(version >= 12) && !(self.snapshot_id == SnapshotId::default()) {
             return Err(EncodeError::FieldNotInVersion { field: "snapshot_id", version });
         }
-        writer.nullable_array(flexible, self.aborted_transactions.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.aborted_transactions.as_deref(), |writer, element| element.encode(writer, version))?;
         if version >= 11 {
             writer.i32(self.preferred_read_replica);
         }

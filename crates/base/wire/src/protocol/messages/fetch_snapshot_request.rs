@@ -40,15 +40,13 @@ impl Message for FetchSnapshotRequest {
         this.replica_id = reader.i32()?;
         this.max_bytes = reader.i32()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicSnapshot::decode(reader, version))?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.cluster_id = reader.nullable_string(true)?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.cluster_id = reader.nullable_string(true)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -59,20 +57,15 @@ impl Message for FetchSnapshotRequest {
         let flexible = true;
         writer.i32(self.replica_id);
         writer.i32(self.max_bytes);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.cluster_id.is_none()) {
-                fields.push(tagged(0, |writer| {
-                    writer.nullable_string(true, self.cluster_id.as_deref())?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        let mut fields = Vec::new();
+        if !(self.cluster_id.is_none()) {
+            fields.push(tagged(0, |writer| {
+                writer.nullable_string(true, self.cluster_id.as_deref())?;
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -90,7 +83,7 @@ impl Message for FetchSnapshotRequest {
 }
 
 /// A part of [`FetchSnapshotRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionSnapshot {
     pub partition: i32,
     pub current_leader_epoch: i32,
@@ -100,55 +93,36 @@ pub struct PartitionSnapshot {
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for PartitionSnapshot {
-    fn default() -> PartitionSnapshot {
-        PartitionSnapshot {
-            partition: 0,
-            current_leader_epoch: 0,
-            snapshot_id: SnapshotId::default(),
-            position: 0,
-            replica_directory_id: Uuid::ZERO,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
-}
-
 impl PartitionSnapshot {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition = reader.i32()?;
         this.current_leader_epoch = reader.i32()?;
         this.snapshot_id = SnapshotId::decode(reader, version)?;
         this.position = reader.i64()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 if version >= 1 => this.replica_directory_id = reader.uuid()?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 if version >= 1 => this.replica_directory_id = reader.uuid()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition);
         writer.i32(self.current_leader_epoch);
         self.snapshot_id.encode(writer, version)?;
         writer.i64(self.position);
-        if flexible {
-            let mut fields = Vec::new();
-            if version >= 1 && !(self.replica_directory_id == Uuid::ZERO) {
-                fields.push(tagged(0, |writer| {
-                    writer.uuid(self.replica_directory_id);
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if version >= 1 && !(self.replica_directory_id == Uuid::ZERO) {
+            fields.push(tagged(0, |writer| {
+                writer.uuid(self.replica_directory_id);
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -167,38 +141,26 @@ impl PartitionSnapshot {
 }
 
 /// A part of [`FetchSnapshotRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SnapshotId {
     pub end_offset: i64,
     pub epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for SnapshotId {
-    fn default() -> SnapshotId {
-        SnapshotId { end_offset: 0, epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl SnapshotId {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.end_offset = reader.i64()?;
         this.epoch = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i64(self.end_offset);
         writer.i32(self.epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -212,21 +174,11 @@ impl SnapshotId {
 }
 
 /// A part of [`FetchSnapshotRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicSnapshot {
     pub name: String,
     pub partitions: Vec<PartitionSnapshot>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicSnapshot {
-    fn default() -> TopicSnapshot {
-        TopicSnapshot {
-            name: String::default(),
-            partitions: Vec::<PartitionSnapshot>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicSnapshot {
@@ -235,22 +187,15 @@ impl TopicSnapshot {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionSnapshot::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,25 +5,13 @@ use crate::protocol::records::Records;
 use serde_json::{Map, Value};
 
 /// `FetchSnapshotResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FetchSnapshotResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub topics: Vec<TopicSnapshot>,
     pub node_endpoints: Vec<NodeEndpoint>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FetchSnapshotResponse {
-    fn default() -> FetchSnapshotResponse {
-        FetchSnapshotResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            topics: Vec::<TopicSnapshot>::default(),
-            node_endpoints: Vec::<NodeEndpoint>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for FetchSnapshotResponse {
@@ -40,17 +28,15 @@ impl Message for FetchSnapshotResponse {
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.topics = reader.array(flexible, "topics", |reader| TopicSnapshot::decode(reader, version))?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 if version >= 1 => {
-                        this.node_endpoints = reader.array(true, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?
-                    }
-                    _ => return Ok(false),
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 if version >= 1 => {
+                    this.node_endpoints = reader.array(true, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?
                 }
-                Ok(true)
-            })?;
-        }
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -61,26 +47,18 @@ impl Message for FetchSnapshotResponse {
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if !(version >= 1) && !(self.node_endpoints.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
         }
-        if flexible {
-            let mut fields = Vec::new();
-            if version >= 1 && !(self.node_endpoints.is_empty()) {
-                fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.node_endpoints, |writer, element| {
-                        element.encode(writer, version)?;
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if version >= 1 && !(self.node_endpoints.is_empty()) {
+            fields.push(tagged(0, |writer| {
+                writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -113,38 +91,26 @@ impl Message for FetchSnapshotResponse {
 }
 
 /// A part of [`FetchSnapshotResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaderIdAndEpoch {
     pub leader_id: i32,
     pub leader_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for LeaderIdAndEpoch {
-    fn default() -> LeaderIdAndEpoch {
-        LeaderIdAndEpoch { leader_id: 0, leader_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl LeaderIdAndEpoch {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.leader_id = reader.i32()?;
         this.leader_epoch = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.leader_id);
         writer.i32(self.leader_epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -158,18 +124,12 @@ impl LeaderIdAndEpoch {
 }
 
 /// A part of [`FetchSnapshotResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeEndpoint {
     pub node_id: i32,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for NodeEndpoint {
-    fn default() -> NodeEndpoint {
-        NodeEndpoint { node_id: 0, host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl NodeEndpoint {
@@ -185,9 +145,7 @@ impl NodeEndpoint {
         if version >= 1 {
             this.port = reader.u16()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -211,9 +169,7 @@ impl NodeEndpoint {
         if !(version >= 1) && !(self.port == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "port", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -234,7 +190,7 @@ impl NodeEndpoint {
 }
 
 /// A part of [`FetchSnapshotResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionSnapshot {
     pub index: i32,
     pub error_code: i16,
@@ -244,21 +200,6 @@ pub struct PartitionSnapshot {
     pub position: i64,
     pub unaligned_records: Records,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionSnapshot {
-    fn default() -> PartitionSnapshot {
-        PartitionSnapshot {
-            index: 0,
-            error_code: 0,
-            snapshot_id: SnapshotId::default(),
-            current_leader: LeaderIdAndEpoch::default(),
-            size: 0,
-            position: 0,
-            unaligned_records: Records::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionSnapshot {
@@ -271,15 +212,13 @@ impl PartitionSnapshot {
         this.size = reader.i64()?;
         this.position = reader.i64()?;
         this.unaligned_records = reader.records(flexible, "unaligned_records")?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.current_leader = LeaderIdAndEpoch::decode(reader, version)?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.current_leader = LeaderIdAndEpoch::decode(reader, version)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -291,16 +230,14 @@ impl PartitionSnapshot {
         writer.i64(self.size);
         writer.i64(self.position);
         writer.records(flexible, &self.unaligned_records)?;
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.current_leader == LeaderIdAndEpoch::default()) {
-                fields.push(tagged(0, |writer| {
-                    self.current_leader.encode(writer, version)?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.current_leader == LeaderIdAndEpoch::default()) {
+            fields.push(tagged(0, |writer| {
+                self.current_leader.encode(writer, version)?;
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -325,38 +262,26 @@ impl PartitionSnapshot {
 }
 
 /// A part of [`FetchSnapshotResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SnapshotId {
     pub end_offset: i64,
     pub epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for SnapshotId {
-    fn default() -> SnapshotId {
-        SnapshotId { end_offset: 0, epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl SnapshotId {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.end_offset = reader.i64()?;
         this.epoch = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i64(self.end_offset);
         writer.i32(self.epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -370,21 +295,11 @@ impl SnapshotId {
 }
 
 /// A part of [`FetchSnapshotResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicSnapshot {
     pub name: String,
     pub partitions: Vec<PartitionSnapshot>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicSnapshot {
-    fn default() -> TopicSnapshot {
-        TopicSnapshot {
-            name: String::default(),
-            partitions: Vec::<PartitionSnapshot>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicSnapshot {
@@ -393,22 +308,15 @@ impl TopicSnapshot {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionSnapshot::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `FindCoordinatorRequest` of Kafka's protocol, versions 0 to 6.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FindCoordinatorRequest {
     pub key: String,
     pub key_type: i8,
     pub coordinator_keys: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FindCoordinatorRequest {
-    fn default() -> FindCoordinatorRequest {
-        FindCoordinatorRequest {
-            key: String::default(),
-            key_type: 0,
-            coordinator_keys: Vec::<String>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for FindCoordinatorRequest {
@@ -67,10 +56,7 @@ impl Message for FindCoordinatorRequest {
             return Err(EncodeError::FieldNotInVersion { field: "key_type", version });
         }
         if version >= 4 {
-            writer.array(flexible, &self.coordinator_keys, |writer, element| {
-                writer.string(flexible, element)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.coordinator_keys, |writer, element| writer.string(flexible, element))?;
         }
         if !(version >= 4) && !(self.coordinator_keys.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "coordinator_keys", version });

@@ -105,10 +105,7 @@ impl Message for FindCoordinatorResponse {
             return Err(EncodeError::FieldNotInVersion { field: "port", version });
         }
         if version >= 4 {
-            writer.array(flexible, &self.coordinators, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.coordinators, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 4) && !(self.coordinators.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "coordinators", version });

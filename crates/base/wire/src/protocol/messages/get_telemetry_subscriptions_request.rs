@@ -5,16 +5,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `GetTelemetrySubscriptionsRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct GetTelemetrySubscriptionsRequest {
     pub client_instance_id: Uuid,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for GetTelemetrySubscriptionsRequest {
-    fn default() -> GetTelemetrySubscriptionsRequest {
-        GetTelemetrySubscriptionsRequest { client_instance_id: Uuid::ZERO, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for GetTelemetrySubscriptionsRequest {
@@ -26,12 +20,9 @@ impl Message for GetTelemetrySubscriptionsRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.client_instance_id = reader.uuid()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -39,11 +30,8 @@ impl Message for GetTelemetrySubscriptionsRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.uuid(self.client_instance_id);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `GetTelemetrySubscriptionsResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct GetTelemetrySubscriptionsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -17,23 +17,6 @@ pub struct GetTelemetrySubscriptionsResponse {
     pub delta_temporality: bool,
     pub requested_metrics: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for GetTelemetrySubscriptionsResponse {
-    fn default() -> GetTelemetrySubscriptionsResponse {
-        GetTelemetrySubscriptionsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            client_instance_id: Uuid::ZERO,
-            subscription_id: 0,
-            accepted_compression_types: Vec::<i8>::default(),
-            push_interval_ms: 0,
-            telemetry_max_bytes: 0,
-            delta_temporality: false,
-            requested_metrics: Vec::<String>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for GetTelemetrySubscriptionsResponse {
@@ -56,9 +39,7 @@ impl Message for GetTelemetrySubscriptionsResponse {
         this.telemetry_max_bytes = reader.i32()?;
         this.delta_temporality = reader.bool()?;
         this.requested_metrics = reader.array(flexible, "requested_metrics", |reader| reader.string(flexible, "element"))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -78,13 +59,8 @@ impl Message for GetTelemetrySubscriptionsResponse {
         writer.i32(self.push_interval_ms);
         writer.i32(self.telemetry_max_bytes);
         writer.bool(self.delta_temporality);
-        writer.array(flexible, &self.requested_metrics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.requested_metrics, |writer, element| writer.string(flexible, element))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `GroupMetadataKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct GroupMetadataKey {
     pub group: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for GroupMetadataKey {
-    fn default() -> GroupMetadataKey {
-        GroupMetadataKey { group: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for GroupMetadataKey {

@@ -67,10 +67,7 @@ impl Message for GroupMetadataValue {
         if version >= 2 {
             writer.i64(self.current_state_timestamp);
         }
-        writer.array(flexible, &self.members, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `HeartbeatRequest` of Kafka's protocol, versions 0 to 4.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct HeartbeatRequest {
     pub group_id: String,
     pub generation_id: i32,
     pub member_id: String,
     pub group_instance_id: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for HeartbeatRequest {
-    fn default() -> HeartbeatRequest {
-        HeartbeatRequest {
-            group_id: String::default(),
-            generation_id: 0,
-            member_id: String::default(),
-            group_instance_id: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for HeartbeatRequest {

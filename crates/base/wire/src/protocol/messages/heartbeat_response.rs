@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `HeartbeatResponse` of Kafka's protocol, versions 0 to 4.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct HeartbeatResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for HeartbeatResponse {
-    fn default() -> HeartbeatResponse {
-        HeartbeatResponse { throttle_time_ms: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for HeartbeatResponse {

@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `InitializeShareGroupStateRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct InitializeShareGroupStateRequest {
     pub group_id: String,
     pub topics: Vec<InitializeStateData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for InitializeShareGroupStateRequest {
-    fn default() -> InitializeShareGroupStateRequest {
-        InitializeShareGroupStateRequest {
-            group_id: String::default(),
-            topics: Vec::<InitializeStateData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for InitializeShareGroupStateRequest {
@@ -35,9 +25,7 @@ impl Message for InitializeShareGroupStateRequest {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| InitializeStateData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -47,13 +35,8 @@ impl Message for InitializeShareGroupStateRequest {
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -67,21 +50,11 @@ impl Message for InitializeShareGroupStateRequest {
 }
 
 /// A part of [`InitializeShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct InitializeStateData {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for InitializeStateData {
-    fn default() -> InitializeStateData {
-        InitializeStateData {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl InitializeStateData {
@@ -90,22 +63,15 @@ impl InitializeStateData {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -119,7 +85,7 @@ impl InitializeStateData {
 }
 
 /// A part of [`InitializeShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition: i32,
     pub state_epoch: i32,
@@ -127,33 +93,21 @@ pub struct PartitionData {
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData { partition: 0, state_epoch: 0, start_offset: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl PartitionData {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition = reader.i32()?;
         this.state_epoch = reader.i32()?;
         this.start_offset = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition);
         writer.i32(self.state_epoch);
         writer.i64(self.start_offset);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,19 +5,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `InitializeShareGroupStateResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct InitializeShareGroupStateResponse {
     pub results: Vec<InitializeStateResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for InitializeShareGroupStateResponse {
-    fn default() -> InitializeShareGroupStateResponse {
-        InitializeShareGroupStateResponse {
-            results: Vec::<InitializeStateResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for InitializeShareGroupStateResponse {
@@ -32,9 +23,7 @@ impl Message for InitializeShareGroupStateResponse {
         let flexible = true;
         let mut this = Self::default();
         this.results = reader.array(flexible, "results", |reader| InitializeStateResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -43,13 +32,8 @@ impl Message for InitializeShareGroupStateResponse {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -68,21 +52,11 @@ impl Message for InitializeShareGroupStateResponse {
 }
 
 /// A part of [`InitializeShareGroupStateResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct InitializeStateResult {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for InitializeStateResult {
-    fn default() -> InitializeStateResult {
-        InitializeStateResult {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl InitializeStateResult {
@@ -91,22 +65,15 @@ impl InitializeStateResult {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -126,18 +93,12 @@ impl InitializeStateResult {
 }
 
 /// A part of [`InitializeShareGroupStateResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionResult {
     pub partition: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionResult {
-    fn default() -> PartitionResult {
-        PartitionResult { partition: 0, error_code: 0, error_message: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl PartitionResult {
@@ -147,9 +108,7 @@ impl PartitionResult {
         this.partition = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -158,9 +117,7 @@ impl PartitionResult {
         writer.i32(self.partition);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -83,10 +83,7 @@ impl Message for JoinGroupRequest {
             return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
         }
         writer.string(flexible, &self.protocol_type)?;
-        writer.array(flexible, &self.protocols, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.protocols, |writer, element| element.encode(writer, version))?;
         if version >= 8 {
             writer.nullable_string(flexible, self.reason.as_deref())?;
         }
@@ -121,17 +118,11 @@ impl Message for JoinGroupRequest {
 }
 
 /// A part of [`JoinGroupRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct JoinGroupRequestProtocol {
     pub name: String,
     pub metadata: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for JoinGroupRequestProtocol {
-    fn default() -> JoinGroupRequestProtocol {
-        JoinGroupRequestProtocol { name: String::default(), metadata: Bytes::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl JoinGroupRequestProtocol {

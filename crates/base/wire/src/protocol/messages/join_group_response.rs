@@ -96,10 +96,7 @@ impl Message for JoinGroupResponse {
             return Err(EncodeError::FieldNotInVersion { field: "skip_assignment", version });
         }
         writer.string(flexible, &self.member_id)?;
-        writer.array(flexible, &self.members, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -141,23 +138,12 @@ impl Message for JoinGroupResponse {
 }
 
 /// A part of [`JoinGroupResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct JoinGroupResponseMember {
     pub member_id: String,
     pub group_instance_id: Option<String>,
     pub metadata: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for JoinGroupResponseMember {
-    fn default() -> JoinGroupResponseMember {
-        JoinGroupResponseMember {
-            member_id: String::default(),
-            group_instance_id: None,
-            metadata: Bytes::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl JoinGroupResponseMember {

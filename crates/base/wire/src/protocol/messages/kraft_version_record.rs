@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `KRaftVersionRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct KRaftVersionRecord {
     pub version: i16,
     pub kraft_version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for KRaftVersionRecord {
-    fn default() -> KRaftVersionRecord {
-        KRaftVersionRecord { version: 0, kraft_version: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for KRaftVersionRecord {
@@ -26,13 +20,10 @@ impl Message for KRaftVersionRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.version = reader.i16()?;
         this.kraft_version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,12 +31,9 @@ impl Message for KRaftVersionRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i16(self.version);
         writer.i16(self.kraft_version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,25 +5,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `LeaderChangeMessage` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaderChangeMessage {
     pub version: i16,
     pub leader_id: i32,
     pub voters: Vec<Voter>,
     pub granting_voters: Vec<Voter>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LeaderChangeMessage {
-    fn default() -> LeaderChangeMessage {
-        LeaderChangeMessage {
-            version: 0,
-            leader_id: 0,
-            voters: Vec::<Voter>::default(),
-            granting_voters: Vec::<Voter>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for LeaderChangeMessage {
@@ -41,9 +29,7 @@ impl Message for LeaderChangeMessage {
         this.leader_id = reader.i32()?;
         this.voters = reader.array(flexible, "voters", |reader| Voter::decode(reader, version))?;
         this.granting_voters = reader.array(flexible, "granting_voters", |reader| Voter::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -54,17 +40,9 @@ impl Message for LeaderChangeMessage {
         let flexible = true;
         writer.i16(self.version);
         writer.i32(self.leader_id);
-        writer.array(flexible, &self.voters, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.granting_voters, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.voters, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.granting_voters, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -80,35 +58,25 @@ impl Message for LeaderChangeMessage {
 }
 
 /// A part of [`LeaderChangeMessage`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Voter {
     pub voter_id: i32,
     pub voter_directory_id: Uuid,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for Voter {
-    fn default() -> Voter {
-        Voter { voter_id: 0, voter_directory_id: Uuid::ZERO, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl Voter {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.voter_id = reader.i32()?;
         if version >= 1 {
             this.voter_directory_id = reader.uuid()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.voter_id);
         if version >= 1 {
             writer.uuid(self.voter_directory_id);
@@ -116,9 +84,7 @@ impl Voter {
         if !(version >= 1) && !(self.voter_directory_id == Uuid::ZERO) {
             return Err(EncodeError::FieldNotInVersion { field: "voter_directory_id", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `LeaveGroupRequest` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaveGroupRequest {
     pub group_id: String,
     pub member_id: String,
     pub members: Vec<MemberIdentity>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LeaveGroupRequest {
-    fn default() -> LeaveGroupRequest {
-        LeaveGroupRequest {
-            group_id: String::default(),
-            member_id: String::default(),
-            members: Vec::<MemberIdentity>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for LeaveGroupRequest {
@@ -60,10 +49,7 @@ impl Message for LeaveGroupRequest {
             return Err(EncodeError::FieldNotInVersion { field: "member_id", version });
         }
         if version >= 3 {
-            writer.array(flexible, &self.members, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 3) && !(self.members.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "members", version });
@@ -89,23 +75,12 @@ impl Message for LeaveGroupRequest {
 }
 
 /// A part of [`LeaveGroupRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct MemberIdentity {
     pub member_id: String,
     pub group_instance_id: Option<String>,
     pub reason: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for MemberIdentity {
-    fn default() -> MemberIdentity {
-        MemberIdentity {
-            member_id: String::default(),
-            group_instance_id: None,
-            reason: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl MemberIdentity {

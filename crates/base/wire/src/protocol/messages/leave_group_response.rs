@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `LeaveGroupResponse` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaveGroupResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub members: Vec<MemberResponse>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LeaveGroupResponse {
-    fn default() -> LeaveGroupResponse {
-        LeaveGroupResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            members: Vec::<MemberResponse>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for LeaveGroupResponse {
@@ -57,10 +46,7 @@ impl Message for LeaveGroupResponse {
         }
         writer.i16(self.error_code);
         if version >= 3 {
-            writer.array(flexible, &self.members, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 3) && !(self.members.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "members", version });

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `LegacyOffsetCommitKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LegacyOffsetCommitKey {
     pub group: String,
     pub topic: String,
     pub partition: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LegacyOffsetCommitKey {
-    fn default() -> LegacyOffsetCommitKey {
-        LegacyOffsetCommitKey {
-            group: String::default(),
-            topic: String::default(),
-            partition: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for LegacyOffsetCommitKey {

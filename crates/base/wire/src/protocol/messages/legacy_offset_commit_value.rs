@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `LegacyOffsetCommitValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LegacyOffsetCommitValue {
     pub offset: i64,
     pub metadata: String,
     pub commit_timestamp: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LegacyOffsetCommitValue {
-    fn default() -> LegacyOffsetCommitValue {
-        LegacyOffsetCommitValue {
-            offset: 0,
-            metadata: String::default(),
-            commit_timestamp: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for LegacyOffsetCommitValue {

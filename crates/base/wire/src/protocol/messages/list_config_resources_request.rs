@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ListConfigResourcesRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListConfigResourcesRequest {
     pub resource_types: Vec<i8>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListConfigResourcesRequest {
-    fn default() -> ListConfigResourcesRequest {
-        ListConfigResourcesRequest { resource_types: Vec::<i8>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ListConfigResourcesRequest {
@@ -30,9 +24,7 @@ impl Message for ListConfigResourcesRequest {
         if version >= 1 {
             this.resource_types = reader.array(flexible, "resource_types", |reader| reader.i8())?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -50,9 +42,7 @@ impl Message for ListConfigResourcesRequest {
         if !(version >= 1) && !(self.resource_types.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "resource_types", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

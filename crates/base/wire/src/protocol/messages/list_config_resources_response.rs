@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ListConfigResourcesResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListConfigResourcesResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub config_resources: Vec<ConfigResource>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListConfigResourcesResponse {
-    fn default() -> ListConfigResourcesResponse {
-        ListConfigResourcesResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            config_resources: Vec::<ConfigResource>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ListConfigResourcesResponse {
@@ -37,9 +26,7 @@ impl Message for ListConfigResourcesResponse {
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.config_resources = reader.array(flexible, "config_resources", |reader| ConfigResource::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -50,13 +37,8 @@ impl Message for ListConfigResourcesResponse {
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        writer.array(flexible, &self.config_resources, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.config_resources, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -104,9 +86,7 @@ impl ConfigResource {
         if version >= 1 {
             this.resource_type = reader.i8()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -116,9 +96,7 @@ impl ConfigResource {
         if version >= 1 {
             writer.i8(self.resource_type);
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ListGroupsRequest` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListGroupsRequest {
     pub states_filter: Vec<String>,
     pub types_filter: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListGroupsRequest {
-    fn default() -> ListGroupsRequest {
-        ListGroupsRequest {
-            states_filter: Vec::<String>::default(),
-            types_filter: Vec::<String>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ListGroupsRequest {
@@ -50,19 +40,13 @@ impl Message for ListGroupsRequest {
         }
         let flexible = version >= 3;
         if version >= 4 {
-            writer.array(flexible, &self.states_filter, |writer, element| {
-                writer.string(flexible, element)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.states_filter, |writer, element| writer.string(flexible, element))?;
         }
         if !(version >= 4) && !(self.states_filter.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "states_filter", version });
         }
         if version >= 5 {
-            writer.array(flexible, &self.types_filter, |writer, element| {
-                writer.string(flexible, element)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.types_filter, |writer, element| writer.string(flexible, element))?;
         }
         if !(version >= 5) && !(self.types_filter.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "types_filter", version });

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ListGroupsResponse` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListGroupsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub groups: Vec<ListedGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListGroupsResponse {
-    fn default() -> ListGroupsResponse {
-        ListGroupsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            groups: Vec::<ListedGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ListGroupsResponse {
@@ -54,10 +43,7 @@ impl Message for ListGroupsResponse {
             writer.i32(self.throttle_time_ms);
         }
         writer.i16(self.error_code);
-        writer.array(flexible, &self.groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -89,25 +75,13 @@ impl Message for ListGroupsResponse {
 }
 
 /// A part of [`ListGroupsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListedGroup {
     pub group_id: String,
     pub protocol_type: String,
     pub group_state: String,
     pub group_type: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListedGroup {
-    fn default() -> ListedGroup {
-        ListedGroup {
-            group_id: String::default(),
-            protocol_type: String::default(),
-            group_state: String::default(),
-            group_type: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ListedGroup {

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ListOffsetsRequest` of Kafka's protocol, versions 1 to 11.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListOffsetsRequest {
     pub replica_id: i32,
     pub isolation_level: i8,
     pub topics: Vec<ListOffsetsTopic>,
     pub timeout_ms: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListOffsetsRequest {
-    fn default() -> ListOffsetsRequest {
-        ListOffsetsRequest {
-            replica_id: 0,
-            isolation_level: 0,
-            topics: Vec::<ListOffsetsTopic>::default(),
-            timeout_ms: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ListOffsetsRequest {
@@ -62,10 +50,7 @@ impl Message for ListOffsetsRequest {
         if !(version >= 2) && !(self.isolation_level == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "isolation_level", version });
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if version >= 10 {
             writer.i32(self.timeout_ms);
         }
@@ -146,21 +131,11 @@ impl ListOffsetsPartition {
 }
 
 /// A part of [`ListOffsetsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListOffsetsTopic {
     pub name: String,
     pub partitions: Vec<ListOffsetsPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListOffsetsTopic {
-    fn default() -> ListOffsetsTopic {
-        ListOffsetsTopic {
-            name: String::default(),
-            partitions: Vec::<ListOffsetsPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ListOffsetsTopic {
@@ -178,10 +153,7 @@ impl ListOffsetsTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ListOffsetsResponse` of Kafka's protocol, versions 1 to 11.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListOffsetsResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<ListOffsetsTopicResponse>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListOffsetsResponse {
-    fn default() -> ListOffsetsResponse {
-        ListOffsetsResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<ListOffsetsTopicResponse>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ListOffsetsResponse {
@@ -50,10 +40,7 @@ impl Message for ListOffsetsResponse {
         if version >= 2 {
             writer.i32(self.throttle_time_ms);
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -163,21 +150,11 @@ impl ListOffsetsPartitionResponse {
 }
 
 /// A part of [`ListOffsetsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListOffsetsTopicResponse {
     pub name: String,
     pub partitions: Vec<ListOffsetsPartitionResponse>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListOffsetsTopicResponse {
-    fn default() -> ListOffsetsTopicResponse {
-        ListOffsetsTopicResponse {
-            name: String::default(),
-            partitions: Vec::<ListOffsetsPartitionResponse>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ListOffsetsTopicResponse {
@@ -195,10 +172,7 @@ impl ListOffsetsTopicResponse {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -30,9 +30,7 @@ impl Message for ListPartitionReassignmentsRequest {
         let mut this = Self::default();
         this.timeout_ms = reader.i32()?;
         this.topics = reader.nullable_array(flexible, |reader| ListPartitionReassignmentsTopics::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -42,13 +40,8 @@ impl Message for ListPartitionReassignmentsRequest {
         }
         let flexible = true;
         writer.i32(self.timeout_ms);
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -65,21 +58,11 @@ impl Message for ListPartitionReassignmentsRequest {
 }
 
 /// A part of [`ListPartitionReassignmentsRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListPartitionReassignmentsTopics {
     pub name: String,
     pub partition_indexes: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListPartitionReassignmentsTopics {
-    fn default() -> ListPartitionReassignmentsTopics {
-        ListPartitionReassignmentsTopics {
-            name: String::default(),
-            partition_indexes: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ListPartitionReassignmentsTopics {
@@ -88,9 +71,7 @@ impl ListPartitionReassignmentsTopics {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -101,9 +82,7 @@ impl ListPartitionReassignmentsTopics {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -40,9 +40,7 @@ impl Message for ListPartitionReassignmentsResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.topics = reader.array(flexible, "topics", |reader| OngoingTopicReassignment::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -54,13 +52,8 @@ impl Message for ListPartitionReassignmentsResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -88,25 +81,13 @@ impl Message for ListPartitionReassignmentsResponse {
 }
 
 /// A part of [`ListPartitionReassignmentsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OngoingPartitionReassignment {
     pub partition_index: i32,
     pub replicas: Vec<i32>,
     pub adding_replicas: Vec<i32>,
     pub removing_replicas: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OngoingPartitionReassignment {
-    fn default() -> OngoingPartitionReassignment {
-        OngoingPartitionReassignment {
-            partition_index: 0,
-            replicas: Vec::<i32>::default(),
-            adding_replicas: Vec::<i32>::default(),
-            removing_replicas: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OngoingPartitionReassignment {
@@ -117,9 +98,7 @@ impl OngoingPartitionReassignment {
         this.replicas = reader.array(flexible, "replicas", |reader| reader.i32())?;
         this.adding_replicas = reader.array(flexible, "adding_replicas", |reader| reader.i32())?;
         this.removing_replicas = reader.array(flexible, "removing_replicas", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -138,9 +117,7 @@ impl OngoingPartitionReassignment {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -156,21 +133,11 @@ impl OngoingPartitionReassignment {
 }
 
 /// A part of [`ListPartitionReassignmentsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OngoingTopicReassignment {
     pub name: String,
     pub partitions: Vec<OngoingPartitionReassignment>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OngoingTopicReassignment {
-    fn default() -> OngoingTopicReassignment {
-        OngoingTopicReassignment {
-            name: String::default(),
-            partitions: Vec::<OngoingPartitionReassignment>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OngoingTopicReassignment {
@@ -179,22 +146,15 @@ impl OngoingTopicReassignment {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| OngoingPartitionReassignment::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

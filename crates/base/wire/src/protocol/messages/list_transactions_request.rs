@@ -44,9 +44,7 @@ impl Message for ListTransactionsRequest {
         if version >= 2 {
             this.transactional_id_pattern = reader.nullable_string(flexible)?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -55,10 +53,7 @@ impl Message for ListTransactionsRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.state_filters, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.state_filters, |writer, element| writer.string(flexible, element))?;
         writer.array(flexible, &self.producer_id_filters, |writer, element| {
             writer.i64(*element);
             Ok(())
@@ -75,9 +70,7 @@ impl Message for ListTransactionsRequest {
         if !(version >= 2) && !(self.transactional_id_pattern.is_none()) {
             return Err(EncodeError::FieldNotInVersion { field: "transactional_id_pattern", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ListTransactionsResponse` of Kafka's protocol, versions 0 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ListTransactionsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub unknown_state_filters: Vec<String>,
     pub transaction_states: Vec<TransactionState>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ListTransactionsResponse {
-    fn default() -> ListTransactionsResponse {
-        ListTransactionsResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            unknown_state_filters: Vec::<String>::default(),
-            transaction_states: Vec::<TransactionState>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ListTransactionsResponse {
@@ -40,9 +28,7 @@ impl Message for ListTransactionsResponse {
         this.error_code = reader.i16()?;
         this.unknown_state_filters = reader.array(flexible, "unknown_state_filters", |reader| reader.string(flexible, "element"))?;
         this.transaction_states = reader.array(flexible, "transaction_states", |reader| TransactionState::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -53,17 +39,9 @@ impl Message for ListTransactionsResponse {
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        writer.array(flexible, &self.unknown_state_filters, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.transaction_states, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.unknown_state_filters, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.transaction_states, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -91,23 +69,12 @@ impl Message for ListTransactionsResponse {
 }
 
 /// A part of [`ListTransactionsResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TransactionState {
     pub transactional_id: String,
     pub producer_id: i64,
     pub transaction_state: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TransactionState {
-    fn default() -> TransactionState {
-        TransactionState {
-            transactional_id: String::default(),
-            producer_id: 0,
-            transaction_state: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TransactionState {
@@ -117,9 +84,7 @@ impl TransactionState {
         this.transactional_id = reader.string(flexible, "transactional_id")?;
         this.producer_id = reader.i64()?;
         this.transaction_state = reader.string(flexible, "transaction_state")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -128,9 +93,7 @@ impl TransactionState {
         writer.string(flexible, &self.transactional_id)?;
         writer.i64(self.producer_id);
         writer.string(flexible, &self.transaction_state)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

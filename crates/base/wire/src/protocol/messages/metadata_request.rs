@@ -64,10 +64,7 @@ impl Message for MetadataRequest {
         if self.topics.is_none() && !(version >= 1) {
             return Err(EncodeError::Null("topics"));
         }
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
         if version >= 4 {
             writer.bool(self.allow_auto_topic_creation);
         }

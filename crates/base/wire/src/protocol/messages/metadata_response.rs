@@ -74,20 +74,14 @@ impl Message for MetadataResponse {
         if version >= 3 {
             writer.i32(self.throttle_time_ms);
         }
-        writer.array(flexible, &self.brokers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.brokers, |writer, element| element.encode(writer, version))?;
         if version >= 2 {
             writer.nullable_string(flexible, self.cluster_id.as_deref())?;
         }
         if version >= 1 {
             writer.i32(self.controller_id);
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if (8..=10).contains(&version) {
             writer.i32(self.cluster_authorized_operations);
         }
@@ -143,19 +137,13 @@ impl Message for MetadataResponse {
 }
 
 /// A part of [`MetadataResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetadataResponseBroker {
     pub node_id: i32,
     pub host: String,
     pub port: i32,
     pub rack: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for MetadataResponseBroker {
-    fn default() -> MetadataResponseBroker {
-        MetadataResponseBroker { node_id: 0, host: String::default(), port: 0, rack: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl MetadataResponseBroker {
@@ -364,10 +352,7 @@ impl MetadataResponseTopic {
         if version >= 1 {
             writer.bool(self.is_internal);
         }
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if version >= 8 {
             writer.i32(self.topic_authorized_operations);
         }

@@ -4,15 +4,9 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `NoOpRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NoOpRecord {
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for NoOpRecord {
-    fn default() -> NoOpRecord {
-        NoOpRecord { unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for NoOpRecord {
@@ -24,11 +18,8 @@ impl Message for NoOpRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -36,10 +27,7 @@ impl Message for NoOpRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -74,10 +74,7 @@ impl Message for OffsetCommitRequest {
         if version <= 4 {
             writer.i64(self.retention_time_ms);
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -173,23 +170,12 @@ impl OffsetCommitRequestPartition {
 }
 
 /// A part of [`OffsetCommitRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetCommitRequestTopic {
     pub name: String,
     pub topic_id: Uuid,
     pub partitions: Vec<OffsetCommitRequestPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetCommitRequestTopic {
-    fn default() -> OffsetCommitRequestTopic {
-        OffsetCommitRequestTopic {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<OffsetCommitRequestPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetCommitRequestTopic {
@@ -217,10 +203,7 @@ impl OffsetCommitRequestTopic {
         if version >= 10 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `OffsetCommitResponse` of Kafka's protocol, versions 2 to 10.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetCommitResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<OffsetCommitResponseTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetCommitResponse {
-    fn default() -> OffsetCommitResponse {
-        OffsetCommitResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<OffsetCommitResponseTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for OffsetCommitResponse {
@@ -51,10 +41,7 @@ impl Message for OffsetCommitResponse {
         if version >= 3 {
             writer.i32(self.throttle_time_ms);
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -87,17 +74,11 @@ impl Message for OffsetCommitResponse {
 }
 
 /// A part of [`OffsetCommitResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetCommitResponsePartition {
     pub partition_index: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetCommitResponsePartition {
-    fn default() -> OffsetCommitResponsePartition {
-        OffsetCommitResponsePartition { partition_index: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl OffsetCommitResponsePartition {
@@ -136,23 +117,12 @@ impl OffsetCommitResponsePartition {
 }
 
 /// A part of [`OffsetCommitResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetCommitResponseTopic {
     pub name: String,
     pub topic_id: Uuid,
     pub partitions: Vec<OffsetCommitResponsePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetCommitResponseTopic {
-    fn default() -> OffsetCommitResponseTopic {
-        OffsetCommitResponseTopic {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<OffsetCommitResponsePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetCommitResponseTopic {
@@ -180,10 +150,7 @@ impl OffsetCommitResponseTopic {
         if version >= 10 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

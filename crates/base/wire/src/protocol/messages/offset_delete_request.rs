@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `OffsetDeleteRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetDeleteRequest {
     pub group_id: String,
     pub topics: Vec<OffsetDeleteRequestTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetDeleteRequest {
-    fn default() -> OffsetDeleteRequest {
-        OffsetDeleteRequest {
-            group_id: String::default(),
-            topics: Vec::<OffsetDeleteRequestTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for OffsetDeleteRequest {
@@ -43,10 +33,7 @@ impl Message for OffsetDeleteRequest {
         }
         let flexible = false;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         Ok(())
     }
 
@@ -60,16 +47,10 @@ impl Message for OffsetDeleteRequest {
 }
 
 /// A part of [`OffsetDeleteRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetDeleteRequestPartition {
     pub partition_index: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetDeleteRequestPartition {
-    fn default() -> OffsetDeleteRequestPartition {
-        OffsetDeleteRequestPartition { partition_index: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl OffsetDeleteRequestPartition {
@@ -93,21 +74,11 @@ impl OffsetDeleteRequestPartition {
 }
 
 /// A part of [`OffsetDeleteRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetDeleteRequestTopic {
     pub name: String,
     pub partitions: Vec<OffsetDeleteRequestPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetDeleteRequestTopic {
-    fn default() -> OffsetDeleteRequestTopic {
-        OffsetDeleteRequestTopic {
-            name: String::default(),
-            partitions: Vec::<OffsetDeleteRequestPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetDeleteRequestTopic {
@@ -122,10 +93,7 @@ impl OffsetDeleteRequestTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = false;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         Ok(())
     }
 

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `OffsetDeleteResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetDeleteResponse {
     pub error_code: i16,
     pub throttle_time_ms: i32,
     pub topics: Vec<OffsetDeleteResponseTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetDeleteResponse {
-    fn default() -> OffsetDeleteResponse {
-        OffsetDeleteResponse {
-            error_code: 0,
-            throttle_time_ms: 0,
-            topics: Vec::<OffsetDeleteResponseTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for OffsetDeleteResponse {
@@ -47,10 +36,7 @@ impl Message for OffsetDeleteResponse {
         let flexible = false;
         writer.i16(self.error_code);
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         Ok(())
     }
 
@@ -80,17 +66,11 @@ impl Message for OffsetDeleteResponse {
 }
 
 /// A part of [`OffsetDeleteResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetDeleteResponsePartition {
     pub partition_index: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetDeleteResponsePartition {
-    fn default() -> OffsetDeleteResponsePartition {
-        OffsetDeleteResponsePartition { partition_index: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl OffsetDeleteResponsePartition {
@@ -121,21 +101,11 @@ impl OffsetDeleteResponsePartition {
 }
 
 /// A part of [`OffsetDeleteResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetDeleteResponseTopic {
     pub name: String,
     pub partitions: Vec<OffsetDeleteResponsePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetDeleteResponseTopic {
-    fn default() -> OffsetDeleteResponseTopic {
-        OffsetDeleteResponseTopic {
-            name: String::default(),
-            partitions: Vec::<OffsetDeleteResponsePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetDeleteResponseTopic {
@@ -150,10 +120,7 @@ impl OffsetDeleteResponseTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = false;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         Ok(())
     }
 

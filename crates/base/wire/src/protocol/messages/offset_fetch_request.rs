@@ -73,19 +73,13 @@ impl Message for OffsetFetchRequest {
             if self.topics.is_none() && !((2..=7).contains(&version)) {
                 return Err(EncodeError::Null("topics"));
             }
-            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
         }
         if !(version <= 7) && !(self.topics.as_ref().is_some_and(|value| value.is_empty())) {
             return Err(EncodeError::FieldNotInVersion { field: "topics", version });
         }
         if version >= 8 {
-            writer.array(flexible, &self.groups, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 8) && !(self.groups.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "groups", version });
@@ -183,10 +177,7 @@ impl OffsetFetchRequestGroup {
             writer.i32(self.member_epoch);
         }
         if version >= 8 {
-            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 8) && !(self.topics.as_ref().is_some_and(|value| value.is_empty())) {
             return Err(EncodeError::FieldNotInVersion { field: "topics", version });
@@ -220,21 +211,11 @@ impl OffsetFetchRequestGroup {
 }
 
 /// A part of [`OffsetFetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetFetchRequestTopic {
     pub name: String,
     pub partition_indexes: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetFetchRequestTopic {
-    fn default() -> OffsetFetchRequestTopic {
-        OffsetFetchRequestTopic {
-            name: String::default(),
-            partition_indexes: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetFetchRequestTopic {
@@ -290,23 +271,12 @@ impl OffsetFetchRequestTopic {
 }
 
 /// A part of [`OffsetFetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetFetchRequestTopics {
     pub name: String,
     pub topic_id: Uuid,
     pub partition_indexes: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetFetchRequestTopics {
-    fn default() -> OffsetFetchRequestTopics {
-        OffsetFetchRequestTopics {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partition_indexes: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetFetchRequestTopics {

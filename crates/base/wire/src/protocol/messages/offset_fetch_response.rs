@@ -5,25 +5,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `OffsetFetchResponse` of Kafka's protocol, versions 1 to 10.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetFetchResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<OffsetFetchResponseTopic>,
     pub error_code: i16,
     pub groups: Vec<OffsetFetchResponseGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetFetchResponse {
-    fn default() -> OffsetFetchResponse {
-        OffsetFetchResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<OffsetFetchResponseTopic>::default(),
-            error_code: 0,
-            groups: Vec::<OffsetFetchResponseGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for OffsetFetchResponse {
@@ -64,10 +52,7 @@ impl Message for OffsetFetchResponse {
             writer.i32(self.throttle_time_ms);
         }
         if version <= 7 {
-            writer.array(flexible, &self.topics, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         }
         if !(version <= 7) && !(self.topics.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "topics", version });
@@ -76,10 +61,7 @@ impl Message for OffsetFetchResponse {
             writer.i16(self.error_code);
         }
         if version >= 8 {
-            writer.array(flexible, &self.groups, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 8) && !(self.groups.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "groups", version });
@@ -128,23 +110,12 @@ impl Message for OffsetFetchResponse {
 }
 
 /// A part of [`OffsetFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetFetchResponseGroup {
     pub group_id: String,
     pub topics: Vec<OffsetFetchResponseTopics>,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetFetchResponseGroup {
-    fn default() -> OffsetFetchResponseGroup {
-        OffsetFetchResponseGroup {
-            group_id: String::default(),
-            topics: Vec::<OffsetFetchResponseTopics>::default(),
-            error_code: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetFetchResponseGroup {
@@ -175,10 +146,7 @@ impl OffsetFetchResponseGroup {
             return Err(EncodeError::FieldNotInVersion { field: "group_id", version });
         }
         if version >= 8 {
-            writer.array(flexible, &self.topics, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 8) && !(self.topics.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "topics", version });
@@ -439,21 +407,11 @@ impl OffsetFetchResponsePartitions {
 }
 
 /// A part of [`OffsetFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetFetchResponseTopic {
     pub name: String,
     pub partitions: Vec<OffsetFetchResponsePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetFetchResponseTopic {
-    fn default() -> OffsetFetchResponseTopic {
-        OffsetFetchResponseTopic {
-            name: String::default(),
-            partitions: Vec::<OffsetFetchResponsePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetFetchResponseTopic {
@@ -481,10 +439,7 @@ impl OffsetFetchResponseTopic {
             return Err(EncodeError::FieldNotInVersion { field: "name", version });
         }
         if version <= 7 {
-            writer.array(flexible, &self.partitions, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         }
         if !(version <= 7) && !(self.partitions.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "partitions", version });
@@ -515,23 +470,12 @@ impl OffsetFetchResponseTopic {
 }
 
 /// A part of [`OffsetFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetFetchResponseTopics {
     pub name: String,
     pub topic_id: Uuid,
     pub partitions: Vec<OffsetFetchResponsePartitions>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetFetchResponseTopics {
-    fn default() -> OffsetFetchResponseTopics {
-        OffsetFetchResponseTopics {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<OffsetFetchResponsePartitions>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetFetchResponseTopics {
@@ -562,10 +506,7 @@ impl OffsetFetchResponseTopics {
             writer.uuid(self.topic_id);
         }
         if version >= 8 {
-            writer.array(flexible, &self.partitions, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 8) && !(self.partitions.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "partitions", version });

@@ -50,10 +50,7 @@ impl Message for OffsetForLeaderEpochRequest {
         if version >= 3 {
             writer.i32(self.replica_id);
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -121,21 +118,11 @@ impl OffsetForLeaderPartition {
 }
 
 /// A part of [`OffsetForLeaderEpochRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetForLeaderTopic {
     pub topic: String,
     pub partitions: Vec<OffsetForLeaderPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetForLeaderTopic {
-    fn default() -> OffsetForLeaderTopic {
-        OffsetForLeaderTopic {
-            topic: String::default(),
-            partitions: Vec::<OffsetForLeaderPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetForLeaderTopic {
@@ -153,10 +140,7 @@ impl OffsetForLeaderTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         writer.string(flexible, &self.topic)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

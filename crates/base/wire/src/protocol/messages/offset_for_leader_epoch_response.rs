@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `OffsetForLeaderEpochResponse` of Kafka's protocol, versions 2 to 4.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetForLeaderEpochResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<OffsetForLeaderTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetForLeaderEpochResponse {
-    fn default() -> OffsetForLeaderEpochResponse {
-        OffsetForLeaderEpochResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<OffsetForLeaderTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for OffsetForLeaderEpochResponse {
@@ -46,10 +36,7 @@ impl Message for OffsetForLeaderEpochResponse {
         }
         let flexible = version >= 4;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -137,21 +124,11 @@ impl EpochEndOffset {
 }
 
 /// A part of [`OffsetForLeaderEpochResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct OffsetForLeaderTopicResult {
     pub topic: String,
     pub partitions: Vec<EpochEndOffset>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for OffsetForLeaderTopicResult {
-    fn default() -> OffsetForLeaderTopicResult {
-        OffsetForLeaderTopicResult {
-            topic: String::default(),
-            partitions: Vec::<EpochEndOffset>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl OffsetForLeaderTopicResult {
@@ -169,10 +146,7 @@ impl OffsetForLeaderTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         writer.string(flexible, &self.topic)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

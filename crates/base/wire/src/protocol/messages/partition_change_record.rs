@@ -49,27 +49,24 @@ impl Message for PartitionChangeRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.partition_id = reader.i32()?;
         this.topic_id = reader.uuid()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.isr = reader.nullable_array(true, |reader| reader.i32())?,
-                    1 => this.leader = reader.i32()?,
-                    2 => this.replicas = reader.nullable_array(true, |reader| reader.i32())?,
-                    3 => this.removing_replicas = reader.nullable_array(true, |reader| reader.i32())?,
-                    4 => this.adding_replicas = reader.nullable_array(true, |reader| reader.i32())?,
-                    5 => this.leader_recovery_state = reader.i8()?,
-                    8 if version >= 1 => this.directories = reader.nullable_array(true, |reader| reader.uuid())?,
-                    6 if version >= 2 => this.eligible_leader_replicas = reader.nullable_array(true, |reader| reader.i32())?,
-                    7 if version >= 2 => this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.isr = reader.nullable_array(true, |reader| reader.i32())?,
+                1 => this.leader = reader.i32()?,
+                2 => this.replicas = reader.nullable_array(true, |reader| reader.i32())?,
+                3 => this.removing_replicas = reader.nullable_array(true, |reader| reader.i32())?,
+                4 => this.adding_replicas = reader.nullable_array(true, |reader| reader.i32())?,
+                5 => this.leader_recovery_state = reader.i8()?,
+                8 if version >= 1 => this.directories = reader.nullable_array(true, |reader| reader.uuid())?,
+                6 if version >= 2 => this.eligible_leader_replicas = reader.nullable_array(true, |reader| reader.i32())?,
+                7 if version >= 2 => this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -77,7 +74,6 @@ impl Message for PartitionChangeRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.partition_id);
         writer.uuid(self.topic_id);
         if !(version >= 1) && !(self.directories.is_none()) {
@@ -89,85 +85,83 @@ impl Message for PartitionChangeRecord {
         if !(version >= 2) && !(self.last_known_elr.is_none()) {
             return Err(EncodeError::FieldNotInVersion { field: "last_known_elr", version });
         }
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.isr.is_none()) {
-                fields.push(tagged(0, |writer| {
-                    writer.nullable_array(true, self.isr.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
+        let mut fields = Vec::new();
+        if !(self.isr.is_none()) {
+            fields.push(tagged(0, |writer| {
+                writer.nullable_array(true, self.isr.as_deref(), |writer, element| {
+                    writer.i32(*element);
                     Ok(())
-                })?);
-            }
-            if !(self.leader == -2) {
-                fields.push(tagged(1, |writer| {
-                    writer.i32(self.leader);
-                    Ok(())
-                })?);
-            }
-            if !(self.replicas.is_none()) {
-                fields.push(tagged(2, |writer| {
-                    writer.nullable_array(true, self.replicas.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if !(self.removing_replicas.is_none()) {
-                fields.push(tagged(3, |writer| {
-                    writer.nullable_array(true, self.removing_replicas.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if !(self.adding_replicas.is_none()) {
-                fields.push(tagged(4, |writer| {
-                    writer.nullable_array(true, self.adding_replicas.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if !(self.leader_recovery_state == -1) {
-                fields.push(tagged(5, |writer| {
-                    writer.i8(self.leader_recovery_state);
-                    Ok(())
-                })?);
-            }
-            if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
-                fields.push(tagged(6, |writer| {
-                    writer.nullable_array(true, self.eligible_leader_replicas.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if version >= 2 && !(self.last_known_elr.is_none()) {
-                fields.push(tagged(7, |writer| {
-                    writer.nullable_array(true, self.last_known_elr.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if version >= 1 && !(self.directories.is_none()) {
-                fields.push(tagged(8, |writer| {
-                    writer.nullable_array(true, self.directories.as_deref(), |writer, element| {
-                        writer.uuid(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+                })?;
+                Ok(())
+            })?);
         }
+        if !(self.leader == -2) {
+            fields.push(tagged(1, |writer| {
+                writer.i32(self.leader);
+                Ok(())
+            })?);
+        }
+        if !(self.replicas.is_none()) {
+            fields.push(tagged(2, |writer| {
+                writer.nullable_array(true, self.replicas.as_deref(), |writer, element| {
+                    writer.i32(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        if !(self.removing_replicas.is_none()) {
+            fields.push(tagged(3, |writer| {
+                writer.nullable_array(true, self.removing_replicas.as_deref(), |writer, element| {
+                    writer.i32(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        if !(self.adding_replicas.is_none()) {
+            fields.push(tagged(4, |writer| {
+                writer.nullable_array(true, self.adding_replicas.as_deref(), |writer, element| {
+                    writer.i32(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        if !(self.leader_recovery_state == -1) {
+            fields.push(tagged(5, |writer| {
+                writer.i8(self.leader_recovery_state);
+                Ok(())
+            })?);
+        }
+        if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
+            fields.push(tagged(6, |writer| {
+                writer.nullable_array(true, self.eligible_leader_replicas.as_deref(), |writer, element| {
+                    writer.i32(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        if version >= 2 && !(self.last_known_elr.is_none()) {
+            fields.push(tagged(7, |writer| {
+                writer.nullable_array(true, self.last_known_elr.as_deref(), |writer, element| {
+                    writer.i32(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        if version >= 1 && !(self.directories.is_none()) {
+            fields.push(tagged(8, |writer| {
+                writer.nullable_array(true, self.directories.as_deref(), |writer, element| {
+                    writer.uuid(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

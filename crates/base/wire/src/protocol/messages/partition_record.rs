@@ -67,17 +67,15 @@ impl Message for PartitionRecord {
         if version >= 1 {
             this.directories = reader.array(flexible, "directories", |reader| reader.uuid())?;
         }
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.leader_recovery_state = reader.i8()?,
-                    1 if version >= 2 => this.eligible_leader_replicas = reader.nullable_array(true, |reader| reader.i32())?,
-                    2 if version >= 2 => this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.leader_recovery_state = reader.i8()?,
+                1 if version >= 2 => this.eligible_leader_replicas = reader.nullable_array(true, |reader| reader.i32())?,
+                2 if version >= 2 => this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -122,34 +120,32 @@ impl Message for PartitionRecord {
         if !(version >= 2) && !(self.last_known_elr.is_none()) {
             return Err(EncodeError::FieldNotInVersion { field: "last_known_elr", version });
         }
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.leader_recovery_state == 0) {
-                fields.push(tagged(0, |writer| {
-                    writer.i8(self.leader_recovery_state);
-                    Ok(())
-                })?);
-            }
-            if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
-                fields.push(tagged(1, |writer| {
-                    writer.nullable_array(true, self.eligible_leader_replicas.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if version >= 2 && !(self.last_known_elr.is_none()) {
-                fields.push(tagged(2, |writer| {
-                    writer.nullable_array(true, self.last_known_elr.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.leader_recovery_state == 0) {
+            fields.push(tagged(0, |writer| {
+                writer.i8(self.leader_recovery_state);
+                Ok(())
+            })?);
         }
+        if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
+            fields.push(tagged(1, |writer| {
+                writer.nullable_array(true, self.eligible_leader_replicas.as_deref(), |writer, element| {
+                    writer.i32(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        if version >= 2 && !(self.last_known_elr.is_none()) {
+            fields.push(tagged(2, |writer| {
+                writer.nullable_array(true, self.last_known_elr.as_deref(), |writer, element| {
+                    writer.i32(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

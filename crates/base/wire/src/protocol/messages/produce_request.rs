@@ -6,25 +6,13 @@ use crate::protocol::records::Records;
 use serde_json::{Map, Value};
 
 /// `ProduceRequest` of Kafka's protocol, versions 3 to 13.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ProduceRequest {
     pub transactional_id: Option<String>,
     pub acks: i16,
     pub timeout_ms: i32,
     pub topic_data: Vec<TopicProduceData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ProduceRequest {
-    fn default() -> ProduceRequest {
-        ProduceRequest {
-            transactional_id: None,
-            acks: 0,
-            timeout_ms: 0,
-            topic_data: Vec::<TopicProduceData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ProduceRequest {
@@ -56,10 +44,7 @@ impl Message for ProduceRequest {
         writer.nullable_string(flexible, self.transactional_id.as_deref())?;
         writer.i16(self.acks);
         writer.i32(self.timeout_ms);
-        writer.array(flexible, &self.topic_data, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topic_data, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -78,17 +63,11 @@ impl Message for ProduceRequest {
 }
 
 /// A part of [`ProduceRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionProduceData {
     pub index: i32,
     pub records: Option<Records>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionProduceData {
-    fn default() -> PartitionProduceData {
-        PartitionProduceData { index: 0, records: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl PartitionProduceData {
@@ -123,23 +102,12 @@ impl PartitionProduceData {
 }
 
 /// A part of [`ProduceRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicProduceData {
     pub name: String,
     pub topic_id: Uuid,
     pub partition_data: Vec<PartitionProduceData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicProduceData {
-    fn default() -> TopicProduceData {
-        TopicProduceData {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partition_data: Vec::<PartitionProduceData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicProduceData {
@@ -167,10 +135,7 @@ impl TopicProduceData {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partition_data, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partition_data, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

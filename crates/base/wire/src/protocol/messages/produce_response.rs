@@ -5,23 +5,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ProduceResponse` of Kafka's protocol, versions 3 to 13.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ProduceResponse {
     pub responses: Vec<TopicProduceResponse>,
     pub throttle_time_ms: i32,
     pub node_endpoints: Vec<NodeEndpoint>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ProduceResponse {
-    fn default() -> ProduceResponse {
-        ProduceResponse {
-            responses: Vec::<TopicProduceResponse>::default(),
-            throttle_time_ms: 0,
-            node_endpoints: Vec::<NodeEndpoint>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ProduceResponse {
@@ -56,10 +45,7 @@ impl Message for ProduceResponse {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = version >= 9;
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
         writer.i32(self.throttle_time_ms);
         if !(version >= 10) && !(self.node_endpoints.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
@@ -68,10 +54,7 @@ impl Message for ProduceResponse {
             let mut fields = Vec::new();
             if version >= 10 && !(self.node_endpoints.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.node_endpoints, |writer, element| {
-                        element.encode(writer, version)?;
-                        Ok(())
-                    })?;
+                    writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
                     Ok(())
                 })?);
             }
@@ -107,17 +90,11 @@ impl Message for ProduceResponse {
 }
 
 /// A part of [`ProduceResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct BatchIndexAndErrorMessage {
     pub batch_index: i32,
     pub batch_index_error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for BatchIndexAndErrorMessage {
-    fn default() -> BatchIndexAndErrorMessage {
-        BatchIndexAndErrorMessage { batch_index: 0, batch_index_error_message: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl BatchIndexAndErrorMessage {
@@ -236,19 +213,13 @@ impl LeaderIdAndEpoch {
 }
 
 /// A part of [`ProduceResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeEndpoint {
     pub node_id: i32,
     pub host: String,
     pub port: i32,
     pub rack: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for NodeEndpoint {
-    fn default() -> NodeEndpoint {
-        NodeEndpoint { node_id: 0, host: String::default(), port: 0, rack: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl NodeEndpoint {
@@ -393,10 +364,7 @@ impl PartitionProduceResponse {
             writer.i64(self.log_start_offset);
         }
         if version >= 8 {
-            writer.array(flexible, &self.record_errors, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.record_errors, |writer, element| element.encode(writer, version))?;
         }
         if version >= 8 {
             writer.nullable_string(flexible, self.error_message.as_deref())?;
@@ -445,23 +413,12 @@ impl PartitionProduceResponse {
 }
 
 /// A part of [`ProduceResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicProduceResponse {
     pub name: String,
     pub topic_id: Uuid,
     pub partition_responses: Vec<PartitionProduceResponse>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicProduceResponse {
-    fn default() -> TopicProduceResponse {
-        TopicProduceResponse {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partition_responses: Vec::<PartitionProduceResponse>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicProduceResponse {
@@ -490,10 +447,7 @@ impl TopicProduceResponse {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partition_responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partition_responses, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

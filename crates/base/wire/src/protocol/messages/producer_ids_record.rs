@@ -27,14 +27,11 @@ impl Message for ProducerIdsRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         this.broker_epoch = reader.i64()?;
         this.next_producer_id = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -42,13 +39,10 @@ impl Message for ProducerIdsRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
         writer.i64(self.next_producer_id);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

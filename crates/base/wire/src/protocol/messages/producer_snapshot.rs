@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ProducerSnapshot` of Kafka's protocol, versions 1 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ProducerSnapshot {
     pub crc: u32,
     pub producer_entries: Vec<ProducerEntry>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ProducerSnapshot {
-    fn default() -> ProducerSnapshot {
-        ProducerSnapshot { crc: 0, producer_entries: Vec::<ProducerEntry>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ProducerSnapshot {
@@ -39,10 +33,7 @@ impl Message for ProducerSnapshot {
         }
         let flexible = false;
         writer.u32(self.crc);
-        writer.array(flexible, &self.producer_entries, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.producer_entries, |writer, element| element.encode(writer, version))?;
         Ok(())
     }
 
@@ -56,7 +47,7 @@ impl Message for ProducerSnapshot {
 }
 
 /// A part of [`ProducerSnapshot`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ProducerEntry {
     pub producer_id: i64,
     pub epoch: i16,
@@ -67,22 +58,6 @@ pub struct ProducerEntry {
     pub coordinator_epoch: i32,
     pub current_txn_first_offset: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ProducerEntry {
-    fn default() -> ProducerEntry {
-        ProducerEntry {
-            producer_id: 0,
-            epoch: 0,
-            last_sequence: 0,
-            last_offset: 0,
-            offset_delta: 0,
-            timestamp: 0,
-            coordinator_epoch: 0,
-            current_txn_first_offset: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ProducerEntry {

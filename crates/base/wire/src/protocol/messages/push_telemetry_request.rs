@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `PushTelemetryRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PushTelemetryRequest {
     pub client_instance_id: Uuid,
     pub subscription_id: i32,
@@ -14,19 +14,6 @@ pub struct PushTelemetryRequest {
     pub compression_type: i8,
     pub metrics: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PushTelemetryRequest {
-    fn default() -> PushTelemetryRequest {
-        PushTelemetryRequest {
-            client_instance_id: Uuid::ZERO,
-            subscription_id: 0,
-            terminating: false,
-            compression_type: 0,
-            metrics: Bytes::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for PushTelemetryRequest {
@@ -45,9 +32,7 @@ impl Message for PushTelemetryRequest {
         this.terminating = reader.bool()?;
         this.compression_type = reader.i8()?;
         this.metrics = reader.bytes(flexible, "metrics")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -61,9 +46,7 @@ impl Message for PushTelemetryRequest {
         writer.bool(self.terminating);
         writer.i8(self.compression_type);
         writer.bytes(flexible, &self.metrics)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `PushTelemetryResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PushTelemetryResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PushTelemetryResponse {
-    fn default() -> PushTelemetryResponse {
-        PushTelemetryResponse { throttle_time_ms: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for PushTelemetryResponse {
@@ -26,13 +20,10 @@ impl Message for PushTelemetryResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,12 +31,9 @@ impl Message for PushTelemetryResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

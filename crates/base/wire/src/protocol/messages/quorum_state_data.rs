@@ -58,9 +58,7 @@ impl Message for QuorumStateData {
         if version <= 0 {
             this.current_voters = reader.nullable_array(flexible, |reader| Voter::decode(reader, version))?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -91,17 +89,12 @@ impl Message for QuorumStateData {
             return Err(EncodeError::FieldNotInVersion { field: "applied_offset", version });
         }
         if version <= 0 {
-            writer.nullable_array(flexible, self.current_voters.as_deref(), |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.nullable_array(flexible, self.current_voters.as_deref(), |writer, element| element.encode(writer, version))?;
         }
         if !(version <= 0) && !(self.current_voters.as_ref().is_some_and(|value| value.is_empty())) {
             return Err(EncodeError::FieldNotInVersion { field: "current_voters", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -131,42 +124,30 @@ impl Message for QuorumStateData {
 }
 
 /// A part of [`QuorumStateData`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Voter {
     pub voter_id: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for Voter {
-    fn default() -> Voter {
-        Voter { voter_id: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl Voter {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         if version <= 0 {
             this.voter_id = reader.i32()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         if version <= 0 {
             writer.i32(self.voter_id);
         }
         if !(version <= 0) && !(self.voter_id == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "voter_id", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

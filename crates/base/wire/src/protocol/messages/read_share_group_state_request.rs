@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ReadShareGroupStateRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadShareGroupStateRequest {
     pub group_id: String,
     pub topics: Vec<ReadStateData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReadShareGroupStateRequest {
-    fn default() -> ReadShareGroupStateRequest {
-        ReadShareGroupStateRequest {
-            group_id: String::default(),
-            topics: Vec::<ReadStateData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ReadShareGroupStateRequest {
@@ -35,9 +25,7 @@ impl Message for ReadShareGroupStateRequest {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| ReadStateData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -47,13 +35,8 @@ impl Message for ReadShareGroupStateRequest {
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -67,38 +50,26 @@ impl Message for ReadShareGroupStateRequest {
 }
 
 /// A part of [`ReadShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition: i32,
     pub leader_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData { partition: 0, leader_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl PartitionData {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition = reader.i32()?;
         this.leader_epoch = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition);
         writer.i32(self.leader_epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -112,17 +83,11 @@ impl PartitionData {
 }
 
 /// A part of [`ReadShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadStateData {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReadStateData {
-    fn default() -> ReadStateData {
-        ReadStateData { topic_id: Uuid::ZERO, partitions: Vec::<PartitionData>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ReadStateData {
@@ -131,22 +96,15 @@ impl ReadStateData {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,16 +5,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ReadShareGroupStateResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadShareGroupStateResponse {
     pub results: Vec<ReadStateResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReadShareGroupStateResponse {
-    fn default() -> ReadShareGroupStateResponse {
-        ReadShareGroupStateResponse { results: Vec::<ReadStateResult>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ReadShareGroupStateResponse {
@@ -29,9 +23,7 @@ impl Message for ReadShareGroupStateResponse {
         let flexible = true;
         let mut this = Self::default();
         this.results = reader.array(flexible, "results", |reader| ReadStateResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,13 +32,8 @@ impl Message for ReadShareGroupStateResponse {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -65,7 +52,7 @@ impl Message for ReadShareGroupStateResponse {
 }
 
 /// A part of [`ReadShareGroupStateResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionResult {
     pub partition: i32,
     pub error_code: i16,
@@ -74,20 +61,6 @@ pub struct PartitionResult {
     pub start_offset: i64,
     pub state_batches: Vec<StateBatch>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionResult {
-    fn default() -> PartitionResult {
-        PartitionResult {
-            partition: 0,
-            error_code: 0,
-            error_message: None,
-            state_epoch: 0,
-            start_offset: 0,
-            state_batches: Vec::<StateBatch>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionResult {
@@ -100,9 +73,7 @@ impl PartitionResult {
         this.state_epoch = reader.i32()?;
         this.start_offset = reader.i64()?;
         this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -113,13 +84,8 @@ impl PartitionResult {
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         writer.i32(self.state_epoch);
         writer.i64(self.start_offset);
-        writer.array(flexible, &self.state_batches, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.state_batches, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -141,21 +107,11 @@ impl PartitionResult {
 }
 
 /// A part of [`ReadShareGroupStateResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadStateResult {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReadStateResult {
-    fn default() -> ReadStateResult {
-        ReadStateResult {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ReadStateResult {
@@ -164,22 +120,15 @@ impl ReadStateResult {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -199,7 +148,7 @@ impl ReadStateResult {
 }
 
 /// A part of [`ReadShareGroupStateResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StateBatch {
     pub first_offset: i64,
     pub last_offset: i64,
@@ -208,35 +157,23 @@ pub struct StateBatch {
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for StateBatch {
-    fn default() -> StateBatch {
-        StateBatch { first_offset: 0, last_offset: 0, delivery_state: 0, delivery_count: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl StateBatch {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
         this.delivery_state = reader.i8()?;
         this.delivery_count = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i64(self.first_offset);
         writer.i64(self.last_offset);
         writer.i8(self.delivery_state);
         writer.i16(self.delivery_count);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

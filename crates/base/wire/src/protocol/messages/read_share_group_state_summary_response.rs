@@ -5,19 +5,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ReadShareGroupStateSummaryResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadShareGroupStateSummaryResponse {
     pub results: Vec<ReadStateSummaryResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReadShareGroupStateSummaryResponse {
-    fn default() -> ReadShareGroupStateSummaryResponse {
-        ReadShareGroupStateSummaryResponse {
-            results: Vec::<ReadStateSummaryResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ReadShareGroupStateSummaryResponse {
@@ -32,9 +23,7 @@ impl Message for ReadShareGroupStateSummaryResponse {
         let flexible = true;
         let mut this = Self::default();
         this.results = reader.array(flexible, "results", |reader| ReadStateSummaryResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -43,13 +32,8 @@ impl Message for ReadShareGroupStateSummaryResponse {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -108,9 +92,7 @@ impl PartitionResult {
         if version >= 1 {
             this.delivery_complete_count = reader.i32()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -125,9 +107,7 @@ impl PartitionResult {
         if version >= 1 {
             writer.i32(self.delivery_complete_count);
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -152,21 +132,11 @@ impl PartitionResult {
 }
 
 /// A part of [`ReadShareGroupStateSummaryResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadStateSummaryResult {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ReadStateSummaryResult {
-    fn default() -> ReadStateSummaryResult {
-        ReadStateSummaryResult {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ReadStateSummaryResult {
@@ -175,22 +145,15 @@ impl ReadStateSummaryResult {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

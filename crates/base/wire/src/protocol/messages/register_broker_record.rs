@@ -64,16 +64,14 @@ impl Message for RegisterBrokerRecord {
         if version >= 1 {
             this.in_controlled_shutdown = reader.bool()?;
         }
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 if version >= 3 => this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?,
-                    1 if version >= 4 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 if version >= 3 => this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?,
+                1 if version >= 4 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -91,14 +89,8 @@ impl Message for RegisterBrokerRecord {
         }
         writer.uuid(self.incarnation_id);
         writer.i64(self.broker_epoch);
-        writer.array(flexible, &self.end_points, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.features, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.end_points, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
         writer.nullable_string(flexible, self.rack.as_deref())?;
         writer.bool(self.fenced);
         if version >= 1 {
@@ -113,28 +105,26 @@ impl Message for RegisterBrokerRecord {
         if !(version >= 4) && !(self.cordoned_log_dirs.is_none()) {
             return Err(EncodeError::FieldNotInVersion { field: "cordoned_log_dirs", version });
         }
-        if flexible {
-            let mut fields = Vec::new();
-            if version >= 3 && !(self.log_dirs.is_empty()) {
-                fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.log_dirs, |writer, element| {
-                        writer.uuid(*element);
-                        Ok(())
-                    })?;
+        let mut fields = Vec::new();
+        if version >= 3 && !(self.log_dirs.is_empty()) {
+            fields.push(tagged(0, |writer| {
+                writer.array(true, &self.log_dirs, |writer, element| {
+                    writer.uuid(*element);
                     Ok(())
-                })?);
-            }
-            if version >= 4 && !(self.cordoned_log_dirs.is_none()) {
-                fields.push(tagged(1, |writer| {
-                    writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
-                        writer.uuid(*element);
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+                })?;
+                Ok(())
+            })?);
         }
+        if version >= 4 && !(self.cordoned_log_dirs.is_none()) {
+            fields.push(tagged(1, |writer| {
+                writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
+                    writer.uuid(*element);
+                    Ok(())
+                })?;
+                Ok(())
+            })?);
+        }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -170,25 +160,13 @@ impl Message for RegisterBrokerRecord {
 }
 
 /// A part of [`RegisterBrokerRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct BrokerEndpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub security_protocol: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for BrokerEndpoint {
-    fn default() -> BrokerEndpoint {
-        BrokerEndpoint {
-            name: String::default(),
-            host: String::default(),
-            port: 0,
-            security_protocol: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl BrokerEndpoint {
@@ -199,9 +177,7 @@ impl BrokerEndpoint {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -211,9 +187,7 @@ impl BrokerEndpoint {
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
         writer.i16(self.security_protocol);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -229,23 +203,12 @@ impl BrokerEndpoint {
 }
 
 /// A part of [`RegisterBrokerRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct BrokerFeature {
     pub name: String,
     pub min_supported_version: i16,
     pub max_supported_version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for BrokerFeature {
-    fn default() -> BrokerFeature {
-        BrokerFeature {
-            name: String::default(),
-            min_supported_version: 0,
-            max_supported_version: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl BrokerFeature {
@@ -255,9 +218,7 @@ impl BrokerFeature {
         this.name = reader.string(flexible, "name")?;
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -266,9 +227,7 @@ impl BrokerFeature {
         writer.string(flexible, &self.name)?;
         writer.i16(self.min_supported_version);
         writer.i16(self.max_supported_version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `RegisterControllerRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RegisterControllerRecord {
     pub controller_id: i32,
     pub incarnation_id: Uuid,
@@ -13,19 +13,6 @@ pub struct RegisterControllerRecord {
     pub end_points: Vec<ControllerEndpoint>,
     pub features: Vec<ControllerFeature>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RegisterControllerRecord {
-    fn default() -> RegisterControllerRecord {
-        RegisterControllerRecord {
-            controller_id: 0,
-            incarnation_id: Uuid::ZERO,
-            zk_migration_ready: false,
-            end_points: Vec::<ControllerEndpoint>::default(),
-            features: Vec::<ControllerFeature>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for RegisterControllerRecord {
@@ -44,9 +31,7 @@ impl Message for RegisterControllerRecord {
         this.zk_migration_ready = reader.bool()?;
         this.end_points = reader.array(flexible, "end_points", |reader| ControllerEndpoint::decode(reader, version))?;
         this.features = reader.array(flexible, "features", |reader| ControllerFeature::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -58,17 +43,9 @@ impl Message for RegisterControllerRecord {
         writer.i32(self.controller_id);
         writer.uuid(self.incarnation_id);
         writer.bool(self.zk_migration_ready);
-        writer.array(flexible, &self.end_points, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.features, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.end_points, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -85,25 +62,13 @@ impl Message for RegisterControllerRecord {
 }
 
 /// A part of [`RegisterControllerRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ControllerEndpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub security_protocol: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ControllerEndpoint {
-    fn default() -> ControllerEndpoint {
-        ControllerEndpoint {
-            name: String::default(),
-            host: String::default(),
-            port: 0,
-            security_protocol: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ControllerEndpoint {
@@ -114,9 +79,7 @@ impl ControllerEndpoint {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
         this.security_protocol = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -126,9 +89,7 @@ impl ControllerEndpoint {
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
         writer.i16(self.security_protocol);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -144,23 +105,12 @@ impl ControllerEndpoint {
 }
 
 /// A part of [`RegisterControllerRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ControllerFeature {
     pub name: String,
     pub min_supported_version: i16,
     pub max_supported_version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ControllerFeature {
-    fn default() -> ControllerFeature {
-        ControllerFeature {
-            name: String::default(),
-            min_supported_version: 0,
-            max_supported_version: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ControllerFeature {
@@ -170,9 +120,7 @@ impl ControllerFeature {
         this.name = reader.string(flexible, "name")?;
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -181,9 +129,7 @@ impl ControllerFeature {
         writer.string(flexible, &self.name)?;
         writer.i16(self.min_supported_version);
         writer.i16(self.max_supported_version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

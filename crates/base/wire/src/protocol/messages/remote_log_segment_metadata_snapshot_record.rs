@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `RemoteLogSegmentMetadataSnapshotRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RemoteLogSegmentMetadataSnapshotRecord {
     pub segment_id: Uuid,
     pub start_offset: i64,
@@ -20,25 +20,6 @@ pub struct RemoteLogSegmentMetadataSnapshotRecord {
     pub remote_log_segment_state: i8,
     pub txn_index_empty: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RemoteLogSegmentMetadataSnapshotRecord {
-    fn default() -> RemoteLogSegmentMetadataSnapshotRecord {
-        RemoteLogSegmentMetadataSnapshotRecord {
-            segment_id: Uuid::ZERO,
-            start_offset: 0,
-            end_offset: 0,
-            broker_id: 0,
-            max_timestamp_ms: 0,
-            event_timestamp_ms: 0,
-            segment_leader_epochs: Vec::<SegmentLeaderEpochEntry>::default(),
-            segment_size_in_bytes: 0,
-            custom_metadata: None,
-            remote_log_segment_state: 0,
-            txn_index_empty: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for RemoteLogSegmentMetadataSnapshotRecord {
@@ -63,15 +44,13 @@ impl Message for RemoteLogSegmentMetadataSnapshotRecord {
         this.segment_size_in_bytes = reader.i32()?;
         this.custom_metadata = reader.nullable_bytes(flexible)?;
         this.remote_log_segment_state = reader.i8()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.txn_index_empty = reader.bool()?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.txn_index_empty = reader.bool()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -86,23 +65,18 @@ impl Message for RemoteLogSegmentMetadataSnapshotRecord {
         writer.i32(self.broker_id);
         writer.i64(self.max_timestamp_ms);
         writer.i64(self.event_timestamp_ms);
-        writer.array(flexible, &self.segment_leader_epochs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.segment_leader_epochs, |writer, element| element.encode(writer, version))?;
         writer.i32(self.segment_size_in_bytes);
         writer.nullable_bytes(flexible, self.custom_metadata.as_ref())?;
         writer.i8(self.remote_log_segment_state);
-        if flexible {
-            let mut fields = Vec::new();
-            if !(!self.txn_index_empty) {
-                fields.push(tagged(0, |writer| {
-                    writer.bool(self.txn_index_empty);
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(!self.txn_index_empty) {
+            fields.push(tagged(0, |writer| {
+                writer.bool(self.txn_index_empty);
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -127,38 +101,26 @@ impl Message for RemoteLogSegmentMetadataSnapshotRecord {
 }
 
 /// A part of [`RemoteLogSegmentMetadataSnapshotRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SegmentLeaderEpochEntry {
     pub leader_epoch: i32,
     pub offset: i64,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for SegmentLeaderEpochEntry {
-    fn default() -> SegmentLeaderEpochEntry {
-        SegmentLeaderEpochEntry { leader_epoch: 0, offset: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl SegmentLeaderEpochEntry {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.leader_epoch = reader.i32()?;
         this.offset = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.leader_epoch);
         writer.i64(self.offset);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `RemoteLogSegmentMetadataUpdateRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RemoteLogSegmentMetadataUpdateRecord {
     pub remote_log_segment_id: RemoteLogSegmentIdEntry,
     pub broker_id: i32,
@@ -14,19 +14,6 @@ pub struct RemoteLogSegmentMetadataUpdateRecord {
     pub custom_metadata: Option<Bytes>,
     pub remote_log_segment_state: i8,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RemoteLogSegmentMetadataUpdateRecord {
-    fn default() -> RemoteLogSegmentMetadataUpdateRecord {
-        RemoteLogSegmentMetadataUpdateRecord {
-            remote_log_segment_id: RemoteLogSegmentIdEntry::default(),
-            broker_id: 0,
-            event_timestamp_ms: 0,
-            custom_metadata: None,
-            remote_log_segment_state: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for RemoteLogSegmentMetadataUpdateRecord {
@@ -45,9 +32,7 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
         this.event_timestamp_ms = reader.i64()?;
         this.custom_metadata = reader.nullable_bytes(flexible)?;
         this.remote_log_segment_state = reader.i8()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -61,9 +46,7 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
         writer.i64(self.event_timestamp_ms);
         writer.nullable_bytes(flexible, self.custom_metadata.as_ref())?;
         writer.i8(self.remote_log_segment_state);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -80,42 +63,26 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
 }
 
 /// A part of [`RemoteLogSegmentMetadataUpdateRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RemoteLogSegmentIdEntry {
     pub topic_id_partition: TopicIdPartitionEntry,
     pub id: Uuid,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for RemoteLogSegmentIdEntry {
-    fn default() -> RemoteLogSegmentIdEntry {
-        RemoteLogSegmentIdEntry {
-            topic_id_partition: TopicIdPartitionEntry::default(),
-            id: Uuid::ZERO,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
-}
-
 impl RemoteLogSegmentIdEntry {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.topic_id_partition = TopicIdPartitionEntry::decode(reader, version)?;
         this.id = reader.uuid()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         self.topic_id_partition.encode(writer, version)?;
         writer.uuid(self.id);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -129,18 +96,12 @@ impl RemoteLogSegmentIdEntry {
 }
 
 /// A part of [`RemoteLogSegmentMetadataUpdateRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicIdPartitionEntry {
     pub name: String,
     pub id: Uuid,
     pub partition: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicIdPartitionEntry {
-    fn default() -> TopicIdPartitionEntry {
-        TopicIdPartitionEntry { name: String::default(), id: Uuid::ZERO, partition: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicIdPartitionEntry {
@@ -150,9 +111,7 @@ impl TopicIdPartitionEntry {
         this.name = reader.string(flexible, "name")?;
         this.id = reader.uuid()?;
         this.partition = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -161,9 +120,7 @@ impl TopicIdPartitionEntry {
         writer.string(flexible, &self.name)?;
         writer.uuid(self.id);
         writer.i32(self.partition);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,25 +5,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `RemotePartitionDeleteMetadataRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RemotePartitionDeleteMetadataRecord {
     pub topic_id_partition: TopicIdPartitionEntry,
     pub broker_id: i32,
     pub event_timestamp_ms: i64,
     pub remote_partition_delete_state: i8,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RemotePartitionDeleteMetadataRecord {
-    fn default() -> RemotePartitionDeleteMetadataRecord {
-        RemotePartitionDeleteMetadataRecord {
-            topic_id_partition: TopicIdPartitionEntry::default(),
-            broker_id: 0,
-            event_timestamp_ms: 0,
-            remote_partition_delete_state: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for RemotePartitionDeleteMetadataRecord {
@@ -35,15 +23,12 @@ impl Message for RemotePartitionDeleteMetadataRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.topic_id_partition = TopicIdPartitionEntry::decode(reader, version)?;
         this.broker_id = reader.i32()?;
         this.event_timestamp_ms = reader.i64()?;
         this.remote_partition_delete_state = reader.i8()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,14 +36,11 @@ impl Message for RemotePartitionDeleteMetadataRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         self.topic_id_partition.encode(writer, version)?;
         writer.i32(self.broker_id);
         writer.i64(self.event_timestamp_ms);
         writer.i8(self.remote_partition_delete_state);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -74,18 +56,12 @@ impl Message for RemotePartitionDeleteMetadataRecord {
 }
 
 /// A part of [`RemotePartitionDeleteMetadataRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicIdPartitionEntry {
     pub name: String,
     pub id: Uuid,
     pub partition: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicIdPartitionEntry {
-    fn default() -> TopicIdPartitionEntry {
-        TopicIdPartitionEntry { name: String::default(), id: Uuid::ZERO, partition: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicIdPartitionEntry {
@@ -95,9 +71,7 @@ impl TopicIdPartitionEntry {
         this.name = reader.string(flexible, "name")?;
         this.id = reader.uuid()?;
         this.partition = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -106,9 +80,7 @@ impl TopicIdPartitionEntry {
         writer.string(flexible, &self.name)?;
         writer.uuid(self.id);
         writer.i32(self.partition);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

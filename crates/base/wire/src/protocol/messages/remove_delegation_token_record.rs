@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `RemoveDelegationTokenRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RemoveDelegationTokenRecord {
     pub token_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RemoveDelegationTokenRecord {
-    fn default() -> RemoveDelegationTokenRecord {
-        RemoveDelegationTokenRecord { token_id: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for RemoveDelegationTokenRecord {
@@ -28,9 +22,7 @@ impl Message for RemoveDelegationTokenRecord {
         let flexible = true;
         let mut this = Self::default();
         this.token_id = reader.string(flexible, "token_id")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,9 +32,7 @@ impl Message for RemoveDelegationTokenRecord {
         }
         let flexible = true;
         writer.string(flexible, &self.token_id)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

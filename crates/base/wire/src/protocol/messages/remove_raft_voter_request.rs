@@ -38,9 +38,7 @@ impl Message for RemoveRaftVoterRequest {
         this.cluster_id = reader.nullable_string(flexible)?;
         this.voter_id = reader.i32()?;
         this.voter_directory_id = reader.uuid()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -52,9 +50,7 @@ impl Message for RemoveRaftVoterRequest {
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
         writer.i32(self.voter_id);
         writer.uuid(self.voter_directory_id);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `RemoveUserScramCredentialRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RemoveUserScramCredentialRecord {
     pub name: String,
     pub mechanism: i8,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RemoveUserScramCredentialRecord {
-    fn default() -> RemoveUserScramCredentialRecord {
-        RemoveUserScramCredentialRecord { name: String::default(), mechanism: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for RemoveUserScramCredentialRecord {
@@ -30,9 +24,7 @@ impl Message for RemoveUserScramCredentialRecord {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.mechanism = reader.i8()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -43,9 +35,7 @@ impl Message for RemoveUserScramCredentialRecord {
         let flexible = true;
         writer.string(flexible, &self.name)?;
         writer.i8(self.mechanism);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

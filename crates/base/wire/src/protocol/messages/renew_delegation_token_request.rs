@@ -5,17 +5,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `RenewDelegationTokenRequest` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RenewDelegationTokenRequest {
     pub hmac: Bytes,
     pub renew_period_ms: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RenewDelegationTokenRequest {
-    fn default() -> RenewDelegationTokenRequest {
-        RenewDelegationTokenRequest { hmac: Bytes::default(), renew_period_ms: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for RenewDelegationTokenRequest {

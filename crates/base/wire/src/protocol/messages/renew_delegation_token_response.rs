@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `RenewDelegationTokenResponse` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RenewDelegationTokenResponse {
     pub error_code: i16,
     pub expiry_timestamp_ms: i64,
     pub throttle_time_ms: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for RenewDelegationTokenResponse {
-    fn default() -> RenewDelegationTokenResponse {
-        RenewDelegationTokenResponse {
-            error_code: 0,
-            expiry_timestamp_ms: 0,
-            throttle_time_ms: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for RenewDelegationTokenResponse {

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ResponseHeader` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ResponseHeader {
     pub correlation_id: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ResponseHeader {
-    fn default() -> ResponseHeader {
-        ResponseHeader { correlation_id: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ResponseHeader {

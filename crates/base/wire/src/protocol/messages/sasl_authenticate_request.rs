@@ -5,16 +5,10 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `SaslAuthenticateRequest` of Kafka's protocol, versions 0 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SaslAuthenticateRequest {
     pub auth_bytes: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SaslAuthenticateRequest {
-    fn default() -> SaslAuthenticateRequest {
-        SaslAuthenticateRequest { auth_bytes: Bytes::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for SaslAuthenticateRequest {

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `SaslHandshakeRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SaslHandshakeRequest {
     pub mechanism: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SaslHandshakeRequest {
-    fn default() -> SaslHandshakeRequest {
-        SaslHandshakeRequest { mechanism: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for SaslHandshakeRequest {

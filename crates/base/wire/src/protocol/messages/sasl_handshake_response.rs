@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `SaslHandshakeResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SaslHandshakeResponse {
     pub error_code: i16,
     pub mechanisms: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SaslHandshakeResponse {
-    fn default() -> SaslHandshakeResponse {
-        SaslHandshakeResponse { error_code: 0, mechanisms: Vec::<String>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for SaslHandshakeResponse {
@@ -39,10 +33,7 @@ impl Message for SaslHandshakeResponse {
         }
         let flexible = false;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.mechanisms, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.mechanisms, |writer, element| writer.string(flexible, element))?;
         Ok(())
     }
 

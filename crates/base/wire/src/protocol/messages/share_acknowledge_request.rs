@@ -46,9 +46,7 @@ impl Message for ShareAcknowledgeRequest {
             this.is_renew_ack = reader.bool()?;
         }
         this.topics = reader.array(flexible, "topics", |reader| AcknowledgeTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -66,13 +64,8 @@ impl Message for ShareAcknowledgeRequest {
         if !(version >= 2) && !(!self.is_renew_ack) {
             return Err(EncodeError::FieldNotInVersion { field: "is_renew_ack", version });
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -91,21 +84,11 @@ impl Message for ShareAcknowledgeRequest {
 }
 
 /// A part of [`ShareAcknowledgeRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AcknowledgePartition {
     pub partition_index: i32,
     pub acknowledgement_batches: Vec<AcknowledgementBatch>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AcknowledgePartition {
-    fn default() -> AcknowledgePartition {
-        AcknowledgePartition {
-            partition_index: 0,
-            acknowledgement_batches: Vec::<AcknowledgementBatch>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AcknowledgePartition {
@@ -115,22 +98,15 @@ impl AcknowledgePartition {
         this.partition_index = reader.i32()?;
         this.acknowledgement_batches =
             reader.array(flexible, "acknowledgement_batches", |reader| AcknowledgementBatch::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.partition_index);
-        writer.array(flexible, &self.acknowledgement_batches, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.acknowledgement_batches, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -144,21 +120,11 @@ impl AcknowledgePartition {
 }
 
 /// A part of [`ShareAcknowledgeRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AcknowledgeTopic {
     pub topic_id: Uuid,
     pub partitions: Vec<AcknowledgePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AcknowledgeTopic {
-    fn default() -> AcknowledgeTopic {
-        AcknowledgeTopic {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<AcknowledgePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AcknowledgeTopic {
@@ -167,22 +133,15 @@ impl AcknowledgeTopic {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| AcknowledgePartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -196,23 +155,12 @@ impl AcknowledgeTopic {
 }
 
 /// A part of [`ShareAcknowledgeRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AcknowledgementBatch {
     pub first_offset: i64,
     pub last_offset: i64,
     pub acknowledge_types: Vec<i8>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AcknowledgementBatch {
-    fn default() -> AcknowledgementBatch {
-        AcknowledgementBatch {
-            first_offset: 0,
-            last_offset: 0,
-            acknowledge_types: Vec::<i8>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AcknowledgementBatch {
@@ -222,9 +170,7 @@ impl AcknowledgementBatch {
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
         this.acknowledge_types = reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -236,9 +182,7 @@ impl AcknowledgementBatch {
             writer.i8(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareAcknowledgeResponse` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareAcknowledgeResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -14,20 +14,6 @@ pub struct ShareAcknowledgeResponse {
     pub responses: Vec<ShareAcknowledgeTopicResponse>,
     pub node_endpoints: Vec<NodeEndpoint>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareAcknowledgeResponse {
-    fn default() -> ShareAcknowledgeResponse {
-        ShareAcknowledgeResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            error_message: None,
-            acquisition_lock_timeout_ms: 0,
-            responses: Vec::<ShareAcknowledgeTopicResponse>::default(),
-            node_endpoints: Vec::<NodeEndpoint>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ShareAcknowledgeResponse {
@@ -49,9 +35,7 @@ impl Message for ShareAcknowledgeResponse {
         }
         this.responses = reader.array(flexible, "responses", |reader| ShareAcknowledgeTopicResponse::decode(reader, version))?;
         this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -66,17 +50,9 @@ impl Message for ShareAcknowledgeResponse {
         if version >= 2 {
             writer.i32(self.acquisition_lock_timeout_ms);
         }
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.node_endpoints, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -111,38 +87,26 @@ impl Message for ShareAcknowledgeResponse {
 }
 
 /// A part of [`ShareAcknowledgeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaderIdAndEpoch {
     pub leader_id: i32,
     pub leader_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for LeaderIdAndEpoch {
-    fn default() -> LeaderIdAndEpoch {
-        LeaderIdAndEpoch { leader_id: 0, leader_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl LeaderIdAndEpoch {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.leader_id = reader.i32()?;
         this.leader_epoch = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.leader_id);
         writer.i32(self.leader_epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -156,19 +120,13 @@ impl LeaderIdAndEpoch {
 }
 
 /// A part of [`ShareAcknowledgeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeEndpoint {
     pub node_id: i32,
     pub host: String,
     pub port: i32,
     pub rack: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for NodeEndpoint {
-    fn default() -> NodeEndpoint {
-        NodeEndpoint { node_id: 0, host: String::default(), port: 0, rack: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl NodeEndpoint {
@@ -179,9 +137,7 @@ impl NodeEndpoint {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.i32()?;
         this.rack = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -191,9 +147,7 @@ impl NodeEndpoint {
         writer.string(flexible, &self.host)?;
         writer.i32(self.port);
         writer.nullable_string(flexible, self.rack.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -209,25 +163,13 @@ impl NodeEndpoint {
 }
 
 /// A part of [`ShareAcknowledgeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub current_leader: LeaderIdAndEpoch,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData {
-            partition_index: 0,
-            error_code: 0,
-            error_message: None,
-            current_leader: LeaderIdAndEpoch::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionData {
@@ -238,9 +180,7 @@ impl PartitionData {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.current_leader = LeaderIdAndEpoch::decode(reader, version)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -250,9 +190,7 @@ impl PartitionData {
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         self.current_leader.encode(writer, version)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -272,21 +210,11 @@ impl PartitionData {
 }
 
 /// A part of [`ShareAcknowledgeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareAcknowledgeTopicResponse {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareAcknowledgeTopicResponse {
-    fn default() -> ShareAcknowledgeTopicResponse {
-        ShareAcknowledgeTopicResponse {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ShareAcknowledgeTopicResponse {
@@ -295,22 +223,15 @@ impl ShareAcknowledgeTopicResponse {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -69,9 +69,7 @@ impl Message for ShareFetchRequest {
         }
         this.topics = reader.array(flexible, "topics", |reader| FetchTopic::decode(reader, version))?;
         this.forgotten_topics_data = reader.array(flexible, "forgotten_topics_data", |reader| ForgottenTopic::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -97,17 +95,9 @@ impl Message for ShareFetchRequest {
         if !(version >= 2) && !(!self.is_renew_ack) {
             return Err(EncodeError::FieldNotInVersion { field: "is_renew_ack", version });
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.forgotten_topics_data, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.forgotten_topics_data, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -135,23 +125,12 @@ impl Message for ShareFetchRequest {
 }
 
 /// A part of [`ShareFetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AcknowledgementBatch {
     pub first_offset: i64,
     pub last_offset: i64,
     pub acknowledge_types: Vec<i8>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for AcknowledgementBatch {
-    fn default() -> AcknowledgementBatch {
-        AcknowledgementBatch {
-            first_offset: 0,
-            last_offset: 0,
-            acknowledge_types: Vec::<i8>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl AcknowledgementBatch {
@@ -161,9 +140,7 @@ impl AcknowledgementBatch {
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
         this.acknowledge_types = reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -175,9 +152,7 @@ impl AcknowledgementBatch {
             writer.i8(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -192,23 +167,12 @@ impl AcknowledgementBatch {
 }
 
 /// A part of [`ShareFetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FetchPartition {
     pub partition_index: i32,
     pub partition_max_bytes: i32,
     pub acknowledgement_batches: Vec<AcknowledgementBatch>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FetchPartition {
-    fn default() -> FetchPartition {
-        FetchPartition {
-            partition_index: 0,
-            partition_max_bytes: 0,
-            acknowledgement_batches: Vec::<AcknowledgementBatch>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl FetchPartition {
@@ -218,9 +182,7 @@ impl FetchPartition {
         this.partition_index = reader.i32()?;
         this.acknowledgement_batches =
             reader.array(flexible, "acknowledgement_batches", |reader| AcknowledgementBatch::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -230,13 +192,8 @@ impl FetchPartition {
         if !(false) && !(self.partition_max_bytes == 0) {
             return Err(EncodeError::FieldNotInVersion { field: "partition_max_bytes", version });
         }
-        writer.array(flexible, &self.acknowledgement_batches, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.acknowledgement_batches, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -253,17 +210,11 @@ impl FetchPartition {
 }
 
 /// A part of [`ShareFetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FetchTopic {
     pub topic_id: Uuid,
     pub partitions: Vec<FetchPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for FetchTopic {
-    fn default() -> FetchTopic {
-        FetchTopic { topic_id: Uuid::ZERO, partitions: Vec::<FetchPartition>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl FetchTopic {
@@ -272,22 +223,15 @@ impl FetchTopic {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| FetchPartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -301,17 +245,11 @@ impl FetchTopic {
 }
 
 /// A part of [`ShareFetchRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ForgottenTopic {
     pub topic_id: Uuid,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ForgottenTopic {
-    fn default() -> ForgottenTopic {
-        ForgottenTopic { topic_id: Uuid::ZERO, partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl ForgottenTopic {
@@ -320,9 +258,7 @@ impl ForgottenTopic {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -333,9 +269,7 @@ impl ForgottenTopic {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

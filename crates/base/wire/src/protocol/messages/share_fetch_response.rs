@@ -6,7 +6,7 @@ use crate::protocol::records::Records;
 use serde_json::{Map, Value};
 
 /// `ShareFetchResponse` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareFetchResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -15,20 +15,6 @@ pub struct ShareFetchResponse {
     pub responses: Vec<ShareFetchableTopicResponse>,
     pub node_endpoints: Vec<NodeEndpoint>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareFetchResponse {
-    fn default() -> ShareFetchResponse {
-        ShareFetchResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            error_message: None,
-            acquisition_lock_timeout_ms: 0,
-            responses: Vec::<ShareFetchableTopicResponse>::default(),
-            node_endpoints: Vec::<NodeEndpoint>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ShareFetchResponse {
@@ -48,9 +34,7 @@ impl Message for ShareFetchResponse {
         this.acquisition_lock_timeout_ms = reader.i32()?;
         this.responses = reader.array(flexible, "responses", |reader| ShareFetchableTopicResponse::decode(reader, version))?;
         this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -63,17 +47,9 @@ impl Message for ShareFetchResponse {
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         writer.i32(self.acquisition_lock_timeout_ms);
-        writer.array(flexible, &self.responses, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.node_endpoints, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -106,7 +82,7 @@ impl Message for ShareFetchResponse {
 }
 
 /// A part of [`ShareFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AcquiredRecords {
     pub first_offset: i64,
     pub last_offset: i64,
@@ -114,33 +90,21 @@ pub struct AcquiredRecords {
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for AcquiredRecords {
-    fn default() -> AcquiredRecords {
-        AcquiredRecords { first_offset: 0, last_offset: 0, delivery_count: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl AcquiredRecords {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
         this.delivery_count = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i64(self.first_offset);
         writer.i64(self.last_offset);
         writer.i16(self.delivery_count);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -155,38 +119,26 @@ impl AcquiredRecords {
 }
 
 /// A part of [`ShareFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LeaderIdAndEpoch {
     pub leader_id: i32,
     pub leader_epoch: i32,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for LeaderIdAndEpoch {
-    fn default() -> LeaderIdAndEpoch {
-        LeaderIdAndEpoch { leader_id: 0, leader_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl LeaderIdAndEpoch {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.leader_id = reader.i32()?;
         this.leader_epoch = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.leader_id);
         writer.i32(self.leader_epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -200,19 +152,13 @@ impl LeaderIdAndEpoch {
 }
 
 /// A part of [`ShareFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeEndpoint {
     pub node_id: i32,
     pub host: String,
     pub port: i32,
     pub rack: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for NodeEndpoint {
-    fn default() -> NodeEndpoint {
-        NodeEndpoint { node_id: 0, host: String::default(), port: 0, rack: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl NodeEndpoint {
@@ -223,9 +169,7 @@ impl NodeEndpoint {
         this.host = reader.string(flexible, "host")?;
         this.port = reader.i32()?;
         this.rack = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -235,9 +179,7 @@ impl NodeEndpoint {
         writer.string(flexible, &self.host)?;
         writer.i32(self.port);
         writer.nullable_string(flexible, self.rack.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -253,7 +195,7 @@ impl NodeEndpoint {
 }
 
 /// A part of [`ShareFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionData {
     pub partition_index: i32,
     pub error_code: i16,
@@ -264,22 +206,6 @@ pub struct PartitionData {
     pub records: Option<Records>,
     pub acquired_records: Vec<AcquiredRecords>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionData {
-    fn default() -> PartitionData {
-        PartitionData {
-            partition_index: 0,
-            error_code: 0,
-            error_message: None,
-            acknowledge_error_code: 0,
-            acknowledge_error_message: None,
-            current_leader: LeaderIdAndEpoch::default(),
-            records: None,
-            acquired_records: Vec::<AcquiredRecords>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl PartitionData {
@@ -297,9 +223,7 @@ impl PartitionData {
             value => value,
         };
         this.acquired_records = reader.array(flexible, "acquired_records", |reader| AcquiredRecords::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -315,13 +239,8 @@ impl PartitionData {
             return Err(EncodeError::Null("records"));
         }
         writer.nullable_records(flexible, self.records.as_ref())?;
-        writer.array(flexible, &self.acquired_records, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.acquired_records, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -349,21 +268,11 @@ impl PartitionData {
 }
 
 /// A part of [`ShareFetchResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareFetchableTopicResponse {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareFetchableTopicResponse {
-    fn default() -> ShareFetchableTopicResponse {
-        ShareFetchableTopicResponse {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl ShareFetchableTopicResponse {
@@ -372,22 +281,15 @@ impl ShareFetchableTopicResponse {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

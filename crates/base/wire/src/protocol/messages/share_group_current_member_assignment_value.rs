@@ -5,25 +5,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareGroupCurrentMemberAssignmentValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareGroupCurrentMemberAssignmentValue {
     pub member_epoch: i32,
     pub previous_member_epoch: i32,
     pub state: i8,
     pub assigned_partitions: Vec<TopicPartitions>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareGroupCurrentMemberAssignmentValue {
-    fn default() -> ShareGroupCurrentMemberAssignmentValue {
-        ShareGroupCurrentMemberAssignmentValue {
-            member_epoch: 0,
-            previous_member_epoch: 0,
-            state: 0,
-            assigned_partitions: Vec::<TopicPartitions>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ShareGroupCurrentMemberAssignmentValue {
@@ -41,9 +29,7 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
         this.previous_member_epoch = reader.i32()?;
         this.state = reader.i8()?;
         this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| TopicPartitions::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -55,13 +41,8 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
         writer.i32(self.member_epoch);
         writer.i32(self.previous_member_epoch);
         writer.i8(self.state);
-        writer.array(flexible, &self.assigned_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.assigned_partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -77,17 +58,11 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
 }
 
 /// A part of [`ShareGroupCurrentMemberAssignmentValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartitions {
     pub topic_id: Uuid,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartitions {
-    fn default() -> TopicPartitions {
-        TopicPartitions { topic_id: Uuid::ZERO, partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartitions {
@@ -96,9 +71,7 @@ impl TopicPartitions {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -109,9 +82,7 @@ impl TopicPartitions {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareGroupDescribeResponse` of Kafka's protocol, versions 1 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareGroupDescribeResponse {
     pub throttle_time_ms: i32,
     pub groups: Vec<DescribedGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareGroupDescribeResponse {
-    fn default() -> ShareGroupDescribeResponse {
-        ShareGroupDescribeResponse {
-            throttle_time_ms: 0,
-            groups: Vec::<DescribedGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ShareGroupDescribeResponse {
@@ -35,9 +25,7 @@ impl Message for ShareGroupDescribeResponse {
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.groups = reader.array(flexible, "groups", |reader| DescribedGroup::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -47,13 +35,8 @@ impl Message for ShareGroupDescribeResponse {
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -81,16 +64,10 @@ impl Message for ShareGroupDescribeResponse {
 }
 
 /// A part of [`ShareGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Assignment {
     pub topic_partitions: Vec<TopicPartitions>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Assignment {
-    fn default() -> Assignment {
-        Assignment { topic_partitions: Vec::<TopicPartitions>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Assignment {
@@ -98,21 +75,14 @@ impl Assignment {
         let flexible = true;
         let mut this = Self::default();
         this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| TopicPartitions::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.topic_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topic_partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -169,9 +139,7 @@ impl DescribedGroup {
         this.assignor_name = reader.string(flexible, "assignor_name")?;
         this.members = reader.array(flexible, "members", |reader| Member::decode(reader, version))?;
         this.authorized_operations = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -184,14 +152,9 @@ impl DescribedGroup {
         writer.i32(self.group_epoch);
         writer.i32(self.assignment_epoch);
         writer.string(flexible, &self.assignor_name)?;
-        writer.array(flexible, &self.members, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
         writer.i32(self.authorized_operations);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -216,7 +179,7 @@ impl DescribedGroup {
 }
 
 /// A part of [`ShareGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Member {
     pub member_id: String,
     pub rack_id: Option<String>,
@@ -226,21 +189,6 @@ pub struct Member {
     pub subscribed_topic_names: Vec<String>,
     pub assignment: Assignment,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Member {
-    fn default() -> Member {
-        Member {
-            member_id: String::default(),
-            rack_id: None,
-            member_epoch: 0,
-            client_id: String::default(),
-            client_host: String::default(),
-            subscribed_topic_names: Vec::<String>::default(),
-            assignment: Assignment::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Member {
@@ -254,9 +202,7 @@ impl Member {
         this.client_host = reader.string(flexible, "client_host")?;
         this.subscribed_topic_names = reader.array(flexible, "subscribed_topic_names", |reader| reader.string(flexible, "element"))?;
         this.assignment = Assignment::decode(reader, version)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -267,14 +213,9 @@ impl Member {
         writer.i32(self.member_epoch);
         writer.string(flexible, &self.client_id)?;
         writer.string(flexible, &self.client_host)?;
-        writer.array(flexible, &self.subscribed_topic_names, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.subscribed_topic_names, |writer, element| writer.string(flexible, element))?;
         self.assignment.encode(writer, version)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -293,23 +234,12 @@ impl Member {
 }
 
 /// A part of [`ShareGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartitions {
     pub topic_id: Uuid,
     pub topic_name: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartitions {
-    fn default() -> TopicPartitions {
-        TopicPartitions {
-            topic_id: Uuid::ZERO,
-            topic_name: String::default(),
-            partitions: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicPartitions {
@@ -319,9 +249,7 @@ impl TopicPartitions {
         this.topic_id = reader.uuid()?;
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -333,9 +261,7 @@ impl TopicPartitions {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareGroupHeartbeatRequest` of Kafka's protocol, versions 1 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareGroupHeartbeatRequest {
     pub group_id: String,
     pub member_id: String,
@@ -12,19 +12,6 @@ pub struct ShareGroupHeartbeatRequest {
     pub rack_id: Option<String>,
     pub subscribed_topic_names: Option<Vec<String>>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareGroupHeartbeatRequest {
-    fn default() -> ShareGroupHeartbeatRequest {
-        ShareGroupHeartbeatRequest {
-            group_id: String::default(),
-            member_id: String::default(),
-            member_epoch: 0,
-            rack_id: None,
-            subscribed_topic_names: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ShareGroupHeartbeatRequest {
@@ -43,9 +30,7 @@ impl Message for ShareGroupHeartbeatRequest {
         this.member_epoch = reader.i32()?;
         this.rack_id = reader.nullable_string(flexible)?;
         this.subscribed_topic_names = reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -58,13 +43,8 @@ impl Message for ShareGroupHeartbeatRequest {
         writer.string(flexible, &self.member_id)?;
         writer.i32(self.member_epoch);
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
-        writer.nullable_array(flexible, self.subscribed_topic_names.as_deref(), |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.nullable_array(flexible, self.subscribed_topic_names.as_deref(), |writer, element| writer.string(flexible, element))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -40,9 +40,7 @@ impl Message for ShareGroupMemberMetadataValue {
         this.client_id = reader.string(flexible, "client_id")?;
         this.client_host = reader.string(flexible, "client_host")?;
         this.subscribed_topic_names = reader.array(flexible, "subscribed_topic_names", |reader| reader.string(flexible, "element"))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -54,13 +52,8 @@ impl Message for ShareGroupMemberMetadataValue {
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
         writer.string(flexible, &self.client_id)?;
         writer.string(flexible, &self.client_host)?;
-        writer.array(flexible, &self.subscribed_topic_names, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.subscribed_topic_names, |writer, element| writer.string(flexible, element))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareGroupMetadataValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareGroupMetadataValue {
     pub epoch: i32,
     pub metadata_hash: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareGroupMetadataValue {
-    fn default() -> ShareGroupMetadataValue {
-        ShareGroupMetadataValue { epoch: 0, metadata_hash: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ShareGroupMetadataValue {
@@ -26,13 +20,10 @@ impl Message for ShareGroupMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.epoch = reader.i32()?;
         this.metadata_hash = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,12 +31,9 @@ impl Message for ShareGroupMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.epoch);
         writer.i64(self.metadata_hash);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,23 +5,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareGroupStatePartitionMetadataValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareGroupStatePartitionMetadataValue {
     pub initializing_topics: Vec<TopicPartitionsInfo>,
     pub initialized_topics: Vec<TopicPartitionsInfo>,
     pub deleting_topics: Vec<TopicInfo>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareGroupStatePartitionMetadataValue {
-    fn default() -> ShareGroupStatePartitionMetadataValue {
-        ShareGroupStatePartitionMetadataValue {
-            initializing_topics: Vec::<TopicPartitionsInfo>::default(),
-            initialized_topics: Vec::<TopicPartitionsInfo>::default(),
-            deleting_topics: Vec::<TopicInfo>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for ShareGroupStatePartitionMetadataValue {
@@ -38,9 +27,7 @@ impl Message for ShareGroupStatePartitionMetadataValue {
         this.initializing_topics = reader.array(flexible, "initializing_topics", |reader| TopicPartitionsInfo::decode(reader, version))?;
         this.initialized_topics = reader.array(flexible, "initialized_topics", |reader| TopicPartitionsInfo::decode(reader, version))?;
         this.deleting_topics = reader.array(flexible, "deleting_topics", |reader| TopicInfo::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -49,21 +36,10 @@ impl Message for ShareGroupStatePartitionMetadataValue {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.initializing_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.initialized_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.deleting_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.initializing_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.initialized_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.deleting_topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -78,17 +54,11 @@ impl Message for ShareGroupStatePartitionMetadataValue {
 }
 
 /// A part of [`ShareGroupStatePartitionMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicInfo {
     pub topic_id: Uuid,
     pub topic_name: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicInfo {
-    fn default() -> TopicInfo {
-        TopicInfo { topic_id: Uuid::ZERO, topic_name: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicInfo {
@@ -97,9 +67,7 @@ impl TopicInfo {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.topic_name = reader.string(flexible, "topic_name")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -107,9 +75,7 @@ impl TopicInfo {
         let flexible = true;
         writer.uuid(self.topic_id);
         writer.string(flexible, &self.topic_name)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -123,23 +89,12 @@ impl TopicInfo {
 }
 
 /// A part of [`ShareGroupStatePartitionMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartitionsInfo {
     pub topic_id: Uuid,
     pub topic_name: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartitionsInfo {
-    fn default() -> TopicPartitionsInfo {
-        TopicPartitionsInfo {
-            topic_id: Uuid::ZERO,
-            topic_name: String::default(),
-            partitions: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicPartitionsInfo {
@@ -149,9 +104,7 @@ impl TopicPartitionsInfo {
         this.topic_id = reader.uuid()?;
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -163,9 +116,7 @@ impl TopicPartitionsInfo {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

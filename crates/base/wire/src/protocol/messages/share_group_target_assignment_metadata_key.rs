@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareGroupTargetAssignmentMetadataKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareGroupTargetAssignmentMetadataKey {
     pub group_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareGroupTargetAssignmentMetadataKey {
-    fn default() -> ShareGroupTargetAssignmentMetadataKey {
-        ShareGroupTargetAssignmentMetadataKey { group_id: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ShareGroupTargetAssignmentMetadataKey {

@@ -5,18 +5,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `ShareSnapshotKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareSnapshotKey {
     pub group_id: String,
     pub topic_id: Uuid,
     pub partition: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for ShareSnapshotKey {
-    fn default() -> ShareSnapshotKey {
-        ShareSnapshotKey { group_id: String::default(), topic_id: Uuid::ZERO, partition: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for ShareSnapshotKey {

@@ -42,15 +42,13 @@ impl Message for ShareUpdateValue {
         this.leader_epoch = reader.i32()?;
         this.start_offset = reader.i64()?;
         this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.delivery_complete_count = reader.i32()?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.delivery_complete_count = reader.i32()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -62,20 +60,15 @@ impl Message for ShareUpdateValue {
         writer.i32(self.snapshot_epoch);
         writer.i32(self.leader_epoch);
         writer.i64(self.start_offset);
-        writer.array(flexible, &self.state_batches, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.delivery_complete_count == -1) {
-                fields.push(tagged(0, |writer| {
-                    writer.i32(self.delivery_complete_count);
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        writer.array(flexible, &self.state_batches, |writer, element| element.encode(writer, version))?;
+        let mut fields = Vec::new();
+        if !(self.delivery_complete_count == -1) {
+            fields.push(tagged(0, |writer| {
+                writer.i32(self.delivery_complete_count);
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -94,7 +87,7 @@ impl Message for ShareUpdateValue {
 }
 
 /// A part of [`ShareUpdateValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StateBatch {
     pub first_offset: i64,
     pub last_offset: i64,
@@ -103,35 +96,23 @@ pub struct StateBatch {
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for StateBatch {
-    fn default() -> StateBatch {
-        StateBatch { first_offset: 0, last_offset: 0, delivery_state: 0, delivery_count: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl StateBatch {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
         this.delivery_state = reader.i8()?;
         this.delivery_count = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i64(self.first_offset);
         writer.i64(self.last_offset);
         writer.i8(self.delivery_state);
         writer.i16(self.delivery_count);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

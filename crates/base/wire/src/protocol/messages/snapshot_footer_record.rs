@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `SnapshotFooterRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SnapshotFooterRecord {
     pub version: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SnapshotFooterRecord {
-    fn default() -> SnapshotFooterRecord {
-        SnapshotFooterRecord { version: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for SnapshotFooterRecord {
@@ -25,12 +19,9 @@ impl Message for SnapshotFooterRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -38,11 +29,8 @@ impl Message for SnapshotFooterRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i16(self.version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

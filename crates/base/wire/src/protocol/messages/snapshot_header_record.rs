@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `SnapshotHeaderRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SnapshotHeaderRecord {
     pub version: i16,
     pub last_contained_log_timestamp: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SnapshotHeaderRecord {
-    fn default() -> SnapshotHeaderRecord {
-        SnapshotHeaderRecord { version: 0, last_contained_log_timestamp: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for SnapshotHeaderRecord {
@@ -26,13 +20,10 @@ impl Message for SnapshotHeaderRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.version = reader.i16()?;
         this.last_contained_log_timestamp = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,12 +31,9 @@ impl Message for SnapshotHeaderRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i16(self.version);
         writer.i64(self.last_contained_log_timestamp);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupCurrentMemberAssignmentKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupCurrentMemberAssignmentKey {
     pub group_id: String,
     pub member_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupCurrentMemberAssignmentKey {
-    fn default() -> StreamsGroupCurrentMemberAssignmentKey {
-        StreamsGroupCurrentMemberAssignmentKey {
-            group_id: String::default(),
-            member_id: String::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for StreamsGroupCurrentMemberAssignmentKey {

@@ -4,7 +4,7 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupCurrentMemberAssignmentValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupCurrentMemberAssignmentValue {
     pub member_epoch: i32,
     pub previous_member_epoch: i32,
@@ -16,23 +16,6 @@ pub struct StreamsGroupCurrentMemberAssignmentValue {
     pub standby_tasks_pending_revocation: Vec<TaskIds>,
     pub warmup_tasks_pending_revocation: Vec<TaskIds>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupCurrentMemberAssignmentValue {
-    fn default() -> StreamsGroupCurrentMemberAssignmentValue {
-        StreamsGroupCurrentMemberAssignmentValue {
-            member_epoch: 0,
-            previous_member_epoch: 0,
-            state: 0,
-            active_tasks: Vec::<TaskIds>::default(),
-            standby_tasks: Vec::<TaskIds>::default(),
-            warmup_tasks: Vec::<TaskIds>::default(),
-            active_tasks_pending_revocation: Vec::<TaskIds>::default(),
-            standby_tasks_pending_revocation: Vec::<TaskIds>::default(),
-            warmup_tasks_pending_revocation: Vec::<TaskIds>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for StreamsGroupCurrentMemberAssignmentValue {
@@ -58,9 +41,7 @@ impl Message for StreamsGroupCurrentMemberAssignmentValue {
             reader.array(flexible, "standby_tasks_pending_revocation", |reader| TaskIds::decode(reader, version))?;
         this.warmup_tasks_pending_revocation =
             reader.array(flexible, "warmup_tasks_pending_revocation", |reader| TaskIds::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -72,33 +53,13 @@ impl Message for StreamsGroupCurrentMemberAssignmentValue {
         writer.i32(self.member_epoch);
         writer.i32(self.previous_member_epoch);
         writer.i8(self.state);
-        writer.array(flexible, &self.active_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.standby_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.warmup_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.active_tasks_pending_revocation, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.standby_tasks_pending_revocation, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.warmup_tasks_pending_revocation, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.active_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.standby_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.warmup_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.active_tasks_pending_revocation, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.standby_tasks_pending_revocation, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.warmup_tasks_pending_revocation, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -153,15 +114,13 @@ impl TaskIds {
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.assignment_epochs = reader.nullable_array(true, |reader| reader.i32())?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.assignment_epochs = reader.nullable_array(true, |reader| reader.i32())?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -172,19 +131,17 @@ impl TaskIds {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
-                fields.push(tagged(0, |writer| {
-                    writer.nullable_array(true, self.assignment_epochs.as_deref(), |writer, element| {
-                        writer.i32(*element);
-                        Ok(())
-                    })?;
+        let mut fields = Vec::new();
+        if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
+            fields.push(tagged(0, |writer| {
+                writer.nullable_array(true, self.assignment_epochs.as_deref(), |writer, element| {
+                    writer.i32(*element);
                     Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+                })?;
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 

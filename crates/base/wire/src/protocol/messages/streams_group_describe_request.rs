@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupDescribeRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupDescribeRequest {
     pub group_ids: Vec<String>,
     pub include_authorized_operations: bool,
     pub include_topology_description: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupDescribeRequest {
-    fn default() -> StreamsGroupDescribeRequest {
-        StreamsGroupDescribeRequest {
-            group_ids: Vec::<String>::default(),
-            include_authorized_operations: false,
-            include_topology_description: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for StreamsGroupDescribeRequest {
@@ -39,9 +28,7 @@ impl Message for StreamsGroupDescribeRequest {
         if version >= 1 {
             this.include_topology_description = reader.bool()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -50,10 +37,7 @@ impl Message for StreamsGroupDescribeRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.group_ids, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.group_ids, |writer, element| writer.string(flexible, element))?;
         writer.bool(self.include_authorized_operations);
         if version >= 1 {
             writer.bool(self.include_topology_description);
@@ -61,9 +45,7 @@ impl Message for StreamsGroupDescribeRequest {
         if !(version >= 1) && !(!self.include_topology_description) {
             return Err(EncodeError::FieldNotInVersion { field: "include_topology_description", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

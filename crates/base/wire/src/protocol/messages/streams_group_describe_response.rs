@@ -4,21 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupDescribeResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupDescribeResponse {
     pub throttle_time_ms: i32,
     pub groups: Vec<DescribedGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupDescribeResponse {
-    fn default() -> StreamsGroupDescribeResponse {
-        StreamsGroupDescribeResponse {
-            throttle_time_ms: 0,
-            groups: Vec::<DescribedGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for StreamsGroupDescribeResponse {
@@ -34,9 +24,7 @@ impl Message for StreamsGroupDescribeResponse {
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.groups = reader.array(flexible, "groups", |reader| DescribedGroup::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -46,13 +34,8 @@ impl Message for StreamsGroupDescribeResponse {
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -80,23 +63,12 @@ impl Message for StreamsGroupDescribeResponse {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Assignment {
     pub active_tasks: Vec<TaskIds>,
     pub standby_tasks: Vec<TaskIds>,
     pub warmup_tasks: Vec<TaskIds>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Assignment {
-    fn default() -> Assignment {
-        Assignment {
-            active_tasks: Vec::<TaskIds>::default(),
-            standby_tasks: Vec::<TaskIds>::default(),
-            warmup_tasks: Vec::<TaskIds>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Assignment {
@@ -106,29 +78,16 @@ impl Assignment {
         this.active_tasks = reader.array(flexible, "active_tasks", |reader| TaskIds::decode(reader, version))?;
         this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| TaskIds::decode(reader, version))?;
         this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| TaskIds::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.active_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.standby_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.warmup_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.active_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.standby_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.warmup_tasks, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -202,9 +161,7 @@ impl DescribedGroup {
         if version >= 1 {
             this.assignor_name = reader.nullable_string(flexible)?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -223,10 +180,7 @@ impl DescribedGroup {
                 value.encode(writer, version)?;
             }
         }
-        writer.array(flexible, &self.members, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
         writer.i32(self.authorized_operations);
         if version >= 1 {
             match &self.topology_description {
@@ -249,9 +203,7 @@ impl DescribedGroup {
         if version >= 1 {
             writer.nullable_string(flexible, self.assignor_name.as_deref())?;
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -288,17 +240,11 @@ impl DescribedGroup {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Endpoint {
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Endpoint {
-    fn default() -> Endpoint {
-        Endpoint { host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Endpoint {
@@ -307,9 +253,7 @@ impl Endpoint {
         let mut this = Self::default();
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -317,9 +261,7 @@ impl Endpoint {
         let flexible = true;
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -333,17 +275,11 @@ impl Endpoint {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct KeyValue {
     pub key: String,
     pub value: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for KeyValue {
-    fn default() -> KeyValue {
-        KeyValue { key: String::default(), value: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl KeyValue {
@@ -352,9 +288,7 @@ impl KeyValue {
         let mut this = Self::default();
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -362,9 +296,7 @@ impl KeyValue {
         let flexible = true;
         writer.string(flexible, &self.key)?;
         writer.string(flexible, &self.value)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -378,7 +310,7 @@ impl KeyValue {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Member {
     pub member_id: String,
     pub member_epoch: i32,
@@ -396,29 +328,6 @@ pub struct Member {
     pub target_assignment: Assignment,
     pub is_classic: bool,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Member {
-    fn default() -> Member {
-        Member {
-            member_id: String::default(),
-            member_epoch: 0,
-            instance_id: None,
-            rack_id: None,
-            client_id: String::default(),
-            client_host: String::default(),
-            topology_epoch: 0,
-            process_id: String::default(),
-            user_endpoint: None,
-            client_tags: Vec::<KeyValue>::default(),
-            task_offsets: Vec::<TaskOffset>::default(),
-            task_end_offsets: Vec::<TaskOffset>::default(),
-            assignment: Assignment::default(),
-            target_assignment: Assignment::default(),
-            is_classic: false,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Member {
@@ -440,9 +349,7 @@ impl Member {
         this.assignment = Assignment::decode(reader, version)?;
         this.target_assignment = Assignment::decode(reader, version)?;
         this.is_classic = reader.bool()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -463,24 +370,13 @@ impl Member {
                 value.encode(writer, version)?;
             }
         }
-        writer.array(flexible, &self.client_tags, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.task_offsets, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.task_end_offsets, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.client_tags, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.task_offsets, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.task_end_offsets, |writer, element| element.encode(writer, version))?;
         self.assignment.encode(writer, version)?;
         self.target_assignment.encode(writer, version)?;
         writer.bool(self.is_classic);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -507,7 +403,7 @@ impl Member {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Subtopology {
     pub subtopology_id: String,
     pub source_topics: Vec<String>,
@@ -515,19 +411,6 @@ pub struct Subtopology {
     pub state_changelog_topics: Vec<TopicInfo>,
     pub repartition_source_topics: Vec<TopicInfo>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Subtopology {
-    fn default() -> Subtopology {
-        Subtopology {
-            subtopology_id: String::default(),
-            source_topics: Vec::<String>::default(),
-            repartition_sink_topics: Vec::<String>::default(),
-            state_changelog_topics: Vec::<TopicInfo>::default(),
-            repartition_source_topics: Vec::<TopicInfo>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Subtopology {
@@ -540,34 +423,18 @@ impl Subtopology {
         this.state_changelog_topics = reader.array(flexible, "state_changelog_topics", |reader| TopicInfo::decode(reader, version))?;
         this.repartition_source_topics =
             reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.source_topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.repartition_sink_topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.state_changelog_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.repartition_sink_topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.state_changelog_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.repartition_source_topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -587,17 +454,11 @@ impl Subtopology {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TaskIds {
     pub subtopology_id: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TaskIds {
-    fn default() -> TaskIds {
-        TaskIds { subtopology_id: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TaskIds {
@@ -606,9 +467,7 @@ impl TaskIds {
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -619,9 +478,7 @@ impl TaskIds {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -635,18 +492,12 @@ impl TaskIds {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TaskOffset {
     pub subtopology_id: String,
     pub partition: i32,
     pub offset: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TaskOffset {
-    fn default() -> TaskOffset {
-        TaskOffset { subtopology_id: String::default(), partition: 0, offset: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TaskOffset {
@@ -656,9 +507,7 @@ impl TaskOffset {
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partition = reader.i32()?;
         this.offset = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -667,9 +516,7 @@ impl TaskOffset {
         writer.string(flexible, &self.subtopology_id)?;
         writer.i32(self.partition);
         writer.i64(self.offset);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -684,25 +531,13 @@ impl TaskOffset {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicInfo {
     pub name: String,
     pub partitions: i32,
     pub replication_factor: i16,
     pub topic_configs: Vec<KeyValue>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicInfo {
-    fn default() -> TopicInfo {
-        TopicInfo {
-            name: String::default(),
-            partitions: 0,
-            replication_factor: 0,
-            topic_configs: Vec::<KeyValue>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicInfo {
@@ -713,9 +548,7 @@ impl TopicInfo {
         this.partitions = reader.i32()?;
         this.replication_factor = reader.i16()?;
         this.topic_configs = reader.array(flexible, "topic_configs", |reader| KeyValue::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -724,13 +557,8 @@ impl TopicInfo {
         writer.string(flexible, &self.name)?;
         writer.i32(self.partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.topic_configs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topic_configs, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -746,17 +574,11 @@ impl TopicInfo {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Topology {
     pub epoch: i32,
     pub subtopologies: Option<Vec<Subtopology>>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Topology {
-    fn default() -> Topology {
-        Topology { epoch: 0, subtopologies: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Topology {
@@ -765,22 +587,15 @@ impl Topology {
         let mut this = Self::default();
         this.epoch = reader.i32()?;
         this.subtopologies = reader.nullable_array(flexible, |reader| Subtopology::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.epoch);
-        writer.nullable_array(flexible, self.subtopologies.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.nullable_array(flexible, self.subtopologies.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -797,21 +612,11 @@ impl Topology {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescription {
     pub subtopologies: Vec<TopologyDescriptionSubtopology>,
     pub global_stores: Vec<TopologyDescriptionGlobalStore>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopologyDescription {
-    fn default() -> TopologyDescription {
-        TopologyDescription {
-            subtopologies: Vec::<TopologyDescriptionSubtopology>::default(),
-            global_stores: Vec::<TopologyDescriptionGlobalStore>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopologyDescription {
@@ -826,35 +631,25 @@ impl TopologyDescription {
             this.global_stores =
                 reader.array(flexible, "global_stores", |reader| TopologyDescriptionGlobalStore::decode(reader, version))?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         if version >= 1 {
-            writer.array(flexible, &self.subtopologies, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 1) && !(self.subtopologies.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "subtopologies", version });
         }
         if version >= 1 {
-            writer.array(flexible, &self.global_stores, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.global_stores, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 1) && !(self.global_stores.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "global_stores", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -872,26 +667,15 @@ impl TopologyDescription {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescriptionGlobalStore {
     pub source: TopologyDescriptionNode,
     pub processor: TopologyDescriptionNode,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for TopologyDescriptionGlobalStore {
-    fn default() -> TopologyDescriptionGlobalStore {
-        TopologyDescriptionGlobalStore {
-            source: TopologyDescriptionNode::default(),
-            processor: TopologyDescriptionNode::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
-}
-
 impl TopologyDescriptionGlobalStore {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         if version >= 1 {
             this.source = TopologyDescriptionNode::decode(reader, version)?;
@@ -899,14 +683,11 @@ impl TopologyDescriptionGlobalStore {
         if version >= 1 {
             this.processor = TopologyDescriptionNode::decode(reader, version)?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         if version >= 1 {
             self.source.encode(writer, version)?;
         }
@@ -919,9 +700,7 @@ impl TopologyDescriptionGlobalStore {
         if !(version >= 1) && !(self.processor == TopologyDescriptionNode::default()) {
             return Err(EncodeError::FieldNotInVersion { field: "processor", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -939,7 +718,7 @@ impl TopologyDescriptionGlobalStore {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescriptionNode {
     pub name: String,
     pub node_type: i8,
@@ -948,20 +727,6 @@ pub struct TopologyDescriptionNode {
     pub stores: Vec<String>,
     pub successors: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopologyDescriptionNode {
-    fn default() -> TopologyDescriptionNode {
-        TopologyDescriptionNode {
-            name: String::default(),
-            node_type: 0,
-            source_topics: Vec::<String>::default(),
-            sink_topic: None,
-            stores: Vec::<String>::default(),
-            successors: Vec::<String>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopologyDescriptionNode {
@@ -986,9 +751,7 @@ impl TopologyDescriptionNode {
         if version >= 1 {
             this.successors = reader.array(flexible, "successors", |reader| reader.string(flexible, "element"))?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -1007,10 +770,7 @@ impl TopologyDescriptionNode {
             return Err(EncodeError::FieldNotInVersion { field: "node_type", version });
         }
         if version >= 1 {
-            writer.array(flexible, &self.source_topics, |writer, element| {
-                writer.string(flexible, element)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
         }
         if !(version >= 1) && !(self.source_topics.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "source_topics", version });
@@ -1022,26 +782,18 @@ impl TopologyDescriptionNode {
             return Err(EncodeError::FieldNotInVersion { field: "sink_topic", version });
         }
         if version >= 1 {
-            writer.array(flexible, &self.stores, |writer, element| {
-                writer.string(flexible, element)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.stores, |writer, element| writer.string(flexible, element))?;
         }
         if !(version >= 1) && !(self.stores.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "stores", version });
         }
         if version >= 1 {
-            writer.array(flexible, &self.successors, |writer, element| {
-                writer.string(flexible, element)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.successors, |writer, element| writer.string(flexible, element))?;
         }
         if !(version >= 1) && !(self.successors.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "successors", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -1071,21 +823,11 @@ impl TopologyDescriptionNode {
 }
 
 /// A part of [`StreamsGroupDescribeResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescriptionSubtopology {
     pub subtopology_id: String,
     pub nodes: Vec<TopologyDescriptionNode>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopologyDescriptionSubtopology {
-    fn default() -> TopologyDescriptionSubtopology {
-        TopologyDescriptionSubtopology {
-            subtopology_id: String::default(),
-            nodes: Vec::<TopologyDescriptionNode>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopologyDescriptionSubtopology {
@@ -1098,9 +840,7 @@ impl TopologyDescriptionSubtopology {
         if version >= 1 {
             this.nodes = reader.array(flexible, "nodes", |reader| TopologyDescriptionNode::decode(reader, version))?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -1113,17 +853,12 @@ impl TopologyDescriptionSubtopology {
             return Err(EncodeError::FieldNotInVersion { field: "subtopology_id", version });
         }
         if version >= 1 {
-            writer.array(flexible, &self.nodes, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.nodes, |writer, element| element.encode(writer, version))?;
         }
         if !(version >= 1) && !(self.nodes.is_empty()) {
             return Err(EncodeError::FieldNotInVersion { field: "nodes", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

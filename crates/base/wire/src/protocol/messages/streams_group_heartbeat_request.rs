@@ -79,9 +79,7 @@ impl Message for StreamsGroupHeartbeatRequest {
         this.task_offsets = reader.nullable_array(flexible, |reader| TaskOffset::decode(reader, version))?;
         this.task_end_offsets = reader.nullable_array(flexible, |reader| TaskOffset::decode(reader, version))?;
         this.shutdown_application = reader.bool()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -104,18 +102,9 @@ impl Message for StreamsGroupHeartbeatRequest {
                 value.encode(writer, version)?;
             }
         }
-        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.standby_tasks.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.standby_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
         writer.nullable_string(flexible, self.process_id.as_deref())?;
         match &self.user_endpoint {
             None => writer.i8(-1),
@@ -124,22 +113,11 @@ impl Message for StreamsGroupHeartbeatRequest {
                 value.encode(writer, version)?;
             }
         }
-        writer.nullable_array(flexible, self.client_tags.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.task_offsets.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.task_end_offsets.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.client_tags.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.task_offsets.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.task_end_offsets.as_deref(), |writer, element| element.encode(writer, version))?;
         writer.bool(self.shutdown_application);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -186,23 +164,12 @@ impl Message for StreamsGroupHeartbeatRequest {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CopartitionGroup {
     pub source_topics: Vec<i16>,
     pub source_topic_regex: Vec<i16>,
     pub repartition_source_topics: Vec<i16>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CopartitionGroup {
-    fn default() -> CopartitionGroup {
-        CopartitionGroup {
-            source_topics: Vec::<i16>::default(),
-            source_topic_regex: Vec::<i16>::default(),
-            repartition_source_topics: Vec::<i16>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl CopartitionGroup {
@@ -212,9 +179,7 @@ impl CopartitionGroup {
         this.source_topics = reader.array(flexible, "source_topics", |reader| reader.i16())?;
         this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
         this.repartition_source_topics = reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -232,9 +197,7 @@ impl CopartitionGroup {
             writer.i16(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -249,17 +212,11 @@ impl CopartitionGroup {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Endpoint {
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Endpoint {
-    fn default() -> Endpoint {
-        Endpoint { host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Endpoint {
@@ -268,9 +225,7 @@ impl Endpoint {
         let mut this = Self::default();
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -278,9 +233,7 @@ impl Endpoint {
         let flexible = true;
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -294,17 +247,11 @@ impl Endpoint {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct KeyValue {
     pub key: String,
     pub value: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for KeyValue {
-    fn default() -> KeyValue {
-        KeyValue { key: String::default(), value: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl KeyValue {
@@ -313,9 +260,7 @@ impl KeyValue {
         let mut this = Self::default();
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -323,9 +268,7 @@ impl KeyValue {
         let flexible = true;
         writer.string(flexible, &self.key)?;
         writer.string(flexible, &self.value)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -339,7 +282,7 @@ impl KeyValue {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Subtopology {
     pub subtopology_id: String,
     pub source_topics: Vec<String>,
@@ -349,21 +292,6 @@ pub struct Subtopology {
     pub repartition_source_topics: Vec<TopicInfo>,
     pub copartition_groups: Vec<CopartitionGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Subtopology {
-    fn default() -> Subtopology {
-        Subtopology {
-            subtopology_id: String::default(),
-            source_topics: Vec::<String>::default(),
-            source_topic_regex: Vec::<String>::default(),
-            state_changelog_topics: Vec::<TopicInfo>::default(),
-            repartition_sink_topics: Vec::<String>::default(),
-            repartition_source_topics: Vec::<TopicInfo>::default(),
-            copartition_groups: Vec::<CopartitionGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Subtopology {
@@ -378,42 +306,20 @@ impl Subtopology {
         this.repartition_source_topics =
             reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
         this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| CopartitionGroup::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.source_topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.source_topic_regex, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.state_changelog_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.repartition_sink_topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.copartition_groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.source_topic_regex, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.state_changelog_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.repartition_sink_topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.repartition_source_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.copartition_groups, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -435,17 +341,11 @@ impl Subtopology {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TaskIds {
     pub subtopology_id: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TaskIds {
-    fn default() -> TaskIds {
-        TaskIds { subtopology_id: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TaskIds {
@@ -454,9 +354,7 @@ impl TaskIds {
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -467,9 +365,7 @@ impl TaskIds {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -483,18 +379,12 @@ impl TaskIds {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TaskOffset {
     pub subtopology_id: String,
     pub partition: i32,
     pub offset: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TaskOffset {
-    fn default() -> TaskOffset {
-        TaskOffset { subtopology_id: String::default(), partition: 0, offset: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TaskOffset {
@@ -504,9 +394,7 @@ impl TaskOffset {
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partition = reader.i32()?;
         this.offset = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -515,9 +403,7 @@ impl TaskOffset {
         writer.string(flexible, &self.subtopology_id)?;
         writer.i32(self.partition);
         writer.i64(self.offset);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -532,25 +418,13 @@ impl TaskOffset {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicInfo {
     pub name: String,
     pub partitions: i32,
     pub replication_factor: i16,
     pub topic_configs: Vec<KeyValue>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicInfo {
-    fn default() -> TopicInfo {
-        TopicInfo {
-            name: String::default(),
-            partitions: 0,
-            replication_factor: 0,
-            topic_configs: Vec::<KeyValue>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicInfo {
@@ -561,9 +435,7 @@ impl TopicInfo {
         this.partitions = reader.i32()?;
         this.replication_factor = reader.i16()?;
         this.topic_configs = reader.array(flexible, "topic_configs", |reader| KeyValue::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -572,13 +444,8 @@ impl TopicInfo {
         writer.string(flexible, &self.name)?;
         writer.i32(self.partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.topic_configs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topic_configs, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -594,17 +461,11 @@ impl TopicInfo {
 }
 
 /// A part of [`StreamsGroupHeartbeatRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Topology {
     pub epoch: i32,
     pub subtopologies: Vec<Subtopology>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Topology {
-    fn default() -> Topology {
-        Topology { epoch: 0, subtopologies: Vec::<Subtopology>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Topology {
@@ -613,22 +474,15 @@ impl Topology {
         let mut this = Self::default();
         this.epoch = reader.i32()?;
         this.subtopologies = reader.array(flexible, "subtopologies", |reader| Subtopology::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.epoch);
-        writer.array(flexible, &self.subtopologies, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -82,9 +82,7 @@ impl Message for StreamsGroupHeartbeatResponse {
         }
         this.endpoint_information_epoch = reader.i32()?;
         this.partitions_by_user_endpoint = reader.nullable_array(flexible, |reader| EndpointToPartitions::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -109,22 +107,10 @@ impl Message for StreamsGroupHeartbeatResponse {
         if version >= 1 {
             writer.i64(self.acceptable_recovery_lag_v1);
         }
-        writer.nullable_array(flexible, self.status.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.standby_tasks.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.status.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.standby_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
         if version >= 1 {
             writer.bool(self.topology_description_required);
         }
@@ -132,13 +118,8 @@ impl Message for StreamsGroupHeartbeatResponse {
             return Err(EncodeError::FieldNotInVersion { field: "topology_description_required", version });
         }
         writer.i32(self.endpoint_information_epoch);
-        writer.nullable_array(flexible, self.partitions_by_user_endpoint.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.nullable_array(flexible, self.partitions_by_user_endpoint.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -199,17 +180,11 @@ impl Message for StreamsGroupHeartbeatResponse {
 }
 
 /// A part of [`StreamsGroupHeartbeatResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Endpoint {
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Endpoint {
-    fn default() -> Endpoint {
-        Endpoint { host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Endpoint {
@@ -218,9 +193,7 @@ impl Endpoint {
         let mut this = Self::default();
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -228,9 +201,7 @@ impl Endpoint {
         let flexible = true;
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -244,23 +215,12 @@ impl Endpoint {
 }
 
 /// A part of [`StreamsGroupHeartbeatResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct EndpointToPartitions {
     pub user_endpoint: Endpoint,
     pub active_partitions: Vec<TopicPartition>,
     pub standby_partitions: Vec<TopicPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for EndpointToPartitions {
-    fn default() -> EndpointToPartitions {
-        EndpointToPartitions {
-            user_endpoint: Endpoint::default(),
-            active_partitions: Vec::<TopicPartition>::default(),
-            standby_partitions: Vec::<TopicPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl EndpointToPartitions {
@@ -270,26 +230,16 @@ impl EndpointToPartitions {
         this.user_endpoint = Endpoint::decode(reader, version)?;
         this.active_partitions = reader.array(flexible, "active_partitions", |reader| TopicPartition::decode(reader, version))?;
         this.standby_partitions = reader.array(flexible, "standby_partitions", |reader| TopicPartition::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         self.user_endpoint.encode(writer, version)?;
-        writer.array(flexible, &self.active_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.standby_partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.active_partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.standby_partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -304,17 +254,11 @@ impl EndpointToPartitions {
 }
 
 /// A part of [`StreamsGroupHeartbeatResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Status {
     pub status_code: i8,
     pub status_detail: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Status {
-    fn default() -> Status {
-        Status { status_code: 0, status_detail: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Status {
@@ -323,9 +267,7 @@ impl Status {
         let mut this = Self::default();
         this.status_code = reader.i8()?;
         this.status_detail = reader.string(flexible, "status_detail")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -333,9 +275,7 @@ impl Status {
         let flexible = true;
         writer.i8(self.status_code);
         writer.string(flexible, &self.status_detail)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -349,17 +289,11 @@ impl Status {
 }
 
 /// A part of [`StreamsGroupHeartbeatResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TaskIds {
     pub subtopology_id: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TaskIds {
-    fn default() -> TaskIds {
-        TaskIds { subtopology_id: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TaskIds {
@@ -368,9 +302,7 @@ impl TaskIds {
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -381,9 +313,7 @@ impl TaskIds {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -397,17 +327,11 @@ impl TaskIds {
 }
 
 /// A part of [`StreamsGroupHeartbeatResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicPartition {
     pub topic: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicPartition {
-    fn default() -> TopicPartition {
-        TopicPartition { topic: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicPartition {
@@ -416,9 +340,7 @@ impl TopicPartition {
         let mut this = Self::default();
         this.topic = reader.string(flexible, "topic")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -429,9 +351,7 @@ impl TopicPartition {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -55,9 +55,7 @@ impl Message for StreamsGroupMemberMetadataValue {
         this.process_id = reader.string(flexible, "process_id")?;
         this.user_endpoint = if reader.i8()? < 0 { None } else { Some(Endpoint::decode(reader, version)?) };
         this.client_tags = reader.array(flexible, "client_tags", |reader| KeyValue::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -80,13 +78,8 @@ impl Message for StreamsGroupMemberMetadataValue {
                 value.encode(writer, version)?;
             }
         }
-        writer.array(flexible, &self.client_tags, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.client_tags, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -107,17 +100,11 @@ impl Message for StreamsGroupMemberMetadataValue {
 }
 
 /// A part of [`StreamsGroupMemberMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Endpoint {
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Endpoint {
-    fn default() -> Endpoint {
-        Endpoint { host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Endpoint {
@@ -126,9 +113,7 @@ impl Endpoint {
         let mut this = Self::default();
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -136,9 +121,7 @@ impl Endpoint {
         let flexible = true;
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -152,17 +135,11 @@ impl Endpoint {
 }
 
 /// A part of [`StreamsGroupMemberMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct KeyValue {
     pub key: String,
     pub value: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for KeyValue {
-    fn default() -> KeyValue {
-        KeyValue { key: String::default(), value: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl KeyValue {
@@ -171,9 +148,7 @@ impl KeyValue {
         let mut this = Self::default();
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -181,9 +156,7 @@ impl KeyValue {
         let flexible = true;
         writer.string(flexible, &self.key)?;
         writer.string(flexible, &self.value)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -38,25 +38,19 @@ impl Message for StreamsGroupMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.epoch = reader.i32()?;
         this.metadata_hash = reader.i64()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.validated_topology_epoch = reader.i32()?,
-                    1 => {
-                        this.last_assignment_configs =
-                            reader.nullable_array(true, |reader| LastAssignmentConfig::decode(reader, version))?
-                    }
-                    2 => this.stored_description_topology_epoch = reader.i32()?,
-                    3 => this.failed_description_topology_epoch = reader.i32()?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.validated_topology_epoch = reader.i32()?,
+                1 => this.last_assignment_configs = reader.nullable_array(true, |reader| LastAssignmentConfig::decode(reader, version))?,
+                2 => this.stored_description_topology_epoch = reader.i32()?,
+                3 => this.failed_description_topology_epoch = reader.i32()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -64,40 +58,34 @@ impl Message for StreamsGroupMetadataValue {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.epoch);
         writer.i64(self.metadata_hash);
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.validated_topology_epoch == -1) {
-                fields.push(tagged(0, |writer| {
-                    writer.i32(self.validated_topology_epoch);
-                    Ok(())
-                })?);
-            }
-            if !(self.last_assignment_configs.as_ref().is_some_and(|value| value.is_empty())) {
-                fields.push(tagged(1, |writer| {
-                    writer.nullable_array(true, self.last_assignment_configs.as_deref(), |writer, element| {
-                        element.encode(writer, version)?;
-                        Ok(())
-                    })?;
-                    Ok(())
-                })?);
-            }
-            if !(self.stored_description_topology_epoch == -1) {
-                fields.push(tagged(2, |writer| {
-                    writer.i32(self.stored_description_topology_epoch);
-                    Ok(())
-                })?);
-            }
-            if !(self.failed_description_topology_epoch == -1) {
-                fields.push(tagged(3, |writer| {
-                    writer.i32(self.failed_description_topology_epoch);
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.validated_topology_epoch == -1) {
+            fields.push(tagged(0, |writer| {
+                writer.i32(self.validated_topology_epoch);
+                Ok(())
+            })?);
         }
+        if !(self.last_assignment_configs.as_ref().is_some_and(|value| value.is_empty())) {
+            fields.push(tagged(1, |writer| {
+                writer.nullable_array(true, self.last_assignment_configs.as_deref(), |writer, element| element.encode(writer, version))?;
+                Ok(())
+            })?);
+        }
+        if !(self.stored_description_topology_epoch == -1) {
+            fields.push(tagged(2, |writer| {
+                writer.i32(self.stored_description_topology_epoch);
+                Ok(())
+            })?);
+        }
+        if !(self.failed_description_topology_epoch == -1) {
+            fields.push(tagged(3, |writer| {
+                writer.i32(self.failed_description_topology_epoch);
+                Ok(())
+            })?);
+        }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -126,17 +114,11 @@ impl Message for StreamsGroupMetadataValue {
 }
 
 /// A part of [`StreamsGroupMetadataValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LastAssignmentConfig {
     pub key: String,
     pub value: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for LastAssignmentConfig {
-    fn default() -> LastAssignmentConfig {
-        LastAssignmentConfig { key: String::default(), value: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl LastAssignmentConfig {
@@ -145,9 +127,7 @@ impl LastAssignmentConfig {
         let mut this = Self::default();
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -155,9 +135,7 @@ impl LastAssignmentConfig {
         let flexible = true;
         writer.string(flexible, &self.key)?;
         writer.string(flexible, &self.value)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

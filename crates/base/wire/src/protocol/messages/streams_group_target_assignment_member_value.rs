@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupTargetAssignmentMemberValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupTargetAssignmentMemberValue {
     pub active_tasks: Vec<TaskIds>,
     pub standby_tasks: Vec<TaskIds>,
     pub warmup_tasks: Vec<TaskIds>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupTargetAssignmentMemberValue {
-    fn default() -> StreamsGroupTargetAssignmentMemberValue {
-        StreamsGroupTargetAssignmentMemberValue {
-            active_tasks: Vec::<TaskIds>::default(),
-            standby_tasks: Vec::<TaskIds>::default(),
-            warmup_tasks: Vec::<TaskIds>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for StreamsGroupTargetAssignmentMemberValue {
@@ -37,9 +26,7 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
         this.active_tasks = reader.array(flexible, "active_tasks", |reader| TaskIds::decode(reader, version))?;
         this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| TaskIds::decode(reader, version))?;
         this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| TaskIds::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -48,21 +35,10 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.active_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.standby_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.warmup_tasks, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.active_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.standby_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.warmup_tasks, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -77,17 +53,11 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
 }
 
 /// A part of [`StreamsGroupTargetAssignmentMemberValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TaskIds {
     pub subtopology_id: String,
     pub partitions: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TaskIds {
-    fn default() -> TaskIds {
-        TaskIds { subtopology_id: String::default(), partitions: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TaskIds {
@@ -96,9 +66,7 @@ impl TaskIds {
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.partitions = reader.array(flexible, "partitions", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -109,9 +77,7 @@ impl TaskIds {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

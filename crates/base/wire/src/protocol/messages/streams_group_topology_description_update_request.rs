@@ -4,25 +4,13 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupTopologyDescriptionUpdateRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupTopologyDescriptionUpdateRequest {
     pub group_id: String,
     pub member_id: String,
     pub topology_epoch: i32,
     pub topology_description: TopologyDescription,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupTopologyDescriptionUpdateRequest {
-    fn default() -> StreamsGroupTopologyDescriptionUpdateRequest {
-        StreamsGroupTopologyDescriptionUpdateRequest {
-            group_id: String::default(),
-            member_id: String::default(),
-            topology_epoch: 0,
-            topology_description: TopologyDescription::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
@@ -40,9 +28,7 @@ impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
         this.member_id = reader.string(flexible, "member_id")?;
         this.topology_epoch = reader.i32()?;
         this.topology_description = TopologyDescription::decode(reader, version)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -55,9 +41,7 @@ impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
         writer.string(flexible, &self.member_id)?;
         writer.i32(self.topology_epoch);
         self.topology_description.encode(writer, version)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -73,21 +57,11 @@ impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
 }
 
 /// A part of [`StreamsGroupTopologyDescriptionUpdateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescription {
     pub subtopologies: Vec<TopologyDescriptionSubtopology>,
     pub global_stores: Vec<TopologyDescriptionGlobalStore>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopologyDescription {
-    fn default() -> TopologyDescription {
-        TopologyDescription {
-            subtopologies: Vec::<TopologyDescriptionSubtopology>::default(),
-            global_stores: Vec::<TopologyDescriptionGlobalStore>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopologyDescription {
@@ -96,25 +70,15 @@ impl TopologyDescription {
         let mut this = Self::default();
         this.subtopologies = reader.array(flexible, "subtopologies", |reader| TopologyDescriptionSubtopology::decode(reader, version))?;
         this.global_stores = reader.array(flexible, "global_stores", |reader| TopologyDescriptionGlobalStore::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.subtopologies, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.global_stores, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.global_stores, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -128,42 +92,26 @@ impl TopologyDescription {
 }
 
 /// A part of [`StreamsGroupTopologyDescriptionUpdateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescriptionGlobalStore {
     pub source: TopologyDescriptionNode,
     pub processor: TopologyDescriptionNode,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for TopologyDescriptionGlobalStore {
-    fn default() -> TopologyDescriptionGlobalStore {
-        TopologyDescriptionGlobalStore {
-            source: TopologyDescriptionNode::default(),
-            processor: TopologyDescriptionNode::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
-}
-
 impl TopologyDescriptionGlobalStore {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.source = TopologyDescriptionNode::decode(reader, version)?;
         this.processor = TopologyDescriptionNode::decode(reader, version)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         self.source.encode(writer, version)?;
         self.processor.encode(writer, version)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -177,7 +125,7 @@ impl TopologyDescriptionGlobalStore {
 }
 
 /// A part of [`StreamsGroupTopologyDescriptionUpdateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescriptionNode {
     pub name: String,
     pub node_type: i8,
@@ -186,20 +134,6 @@ pub struct TopologyDescriptionNode {
     pub stores: Vec<String>,
     pub successors: Vec<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopologyDescriptionNode {
-    fn default() -> TopologyDescriptionNode {
-        TopologyDescriptionNode {
-            name: String::default(),
-            node_type: 0,
-            source_topics: Vec::<String>::default(),
-            sink_topic: None,
-            stores: Vec::<String>::default(),
-            successors: Vec::<String>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopologyDescriptionNode {
@@ -212,9 +146,7 @@ impl TopologyDescriptionNode {
         this.sink_topic = reader.nullable_string(flexible)?;
         this.stores = reader.array(flexible, "stores", |reader| reader.string(flexible, "element"))?;
         this.successors = reader.array(flexible, "successors", |reader| reader.string(flexible, "element"))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -222,22 +154,11 @@ impl TopologyDescriptionNode {
         let flexible = true;
         writer.string(flexible, &self.name)?;
         writer.i8(self.node_type);
-        writer.array(flexible, &self.source_topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
         writer.nullable_string(flexible, self.sink_topic.as_deref())?;
-        writer.array(flexible, &self.stores, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.successors, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.stores, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.successors, |writer, element| writer.string(flexible, element))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -255,21 +176,11 @@ impl TopologyDescriptionNode {
 }
 
 /// A part of [`StreamsGroupTopologyDescriptionUpdateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopologyDescriptionSubtopology {
     pub subtopology_id: String,
     pub nodes: Vec<TopologyDescriptionNode>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopologyDescriptionSubtopology {
-    fn default() -> TopologyDescriptionSubtopology {
-        TopologyDescriptionSubtopology {
-            subtopology_id: String::default(),
-            nodes: Vec::<TopologyDescriptionNode>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopologyDescriptionSubtopology {
@@ -278,22 +189,15 @@ impl TopologyDescriptionSubtopology {
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         this.nodes = reader.array(flexible, "nodes", |reader| TopologyDescriptionNode::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.nodes, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.nodes, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

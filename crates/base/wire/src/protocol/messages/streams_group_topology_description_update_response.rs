@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupTopologyDescriptionUpdateResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupTopologyDescriptionUpdateResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupTopologyDescriptionUpdateResponse {
-    fn default() -> StreamsGroupTopologyDescriptionUpdateResponse {
-        StreamsGroupTopologyDescriptionUpdateResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            error_message: None,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for StreamsGroupTopologyDescriptionUpdateResponse {
@@ -37,9 +26,7 @@ impl Message for StreamsGroupTopologyDescriptionUpdateResponse {
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,9 +38,7 @@ impl Message for StreamsGroupTopologyDescriptionUpdateResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

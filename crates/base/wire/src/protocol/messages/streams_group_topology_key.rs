@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupTopologyKey` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupTopologyKey {
     pub group_id: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupTopologyKey {
-    fn default() -> StreamsGroupTopologyKey {
-        StreamsGroupTopologyKey { group_id: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for StreamsGroupTopologyKey {

@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `StreamsGroupTopologyValue` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsGroupTopologyValue {
     pub epoch: i32,
     pub subtopologies: Vec<Subtopology>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for StreamsGroupTopologyValue {
-    fn default() -> StreamsGroupTopologyValue {
-        StreamsGroupTopologyValue { epoch: 0, subtopologies: Vec::<Subtopology>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for StreamsGroupTopologyValue {
@@ -30,9 +24,7 @@ impl Message for StreamsGroupTopologyValue {
         let mut this = Self::default();
         this.epoch = reader.i32()?;
         this.subtopologies = reader.array(flexible, "subtopologies", |reader| Subtopology::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -42,13 +34,8 @@ impl Message for StreamsGroupTopologyValue {
         }
         let flexible = true;
         writer.i32(self.epoch);
-        writer.array(flexible, &self.subtopologies, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -62,23 +49,12 @@ impl Message for StreamsGroupTopologyValue {
 }
 
 /// A part of [`StreamsGroupTopologyValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CopartitionGroup {
     pub source_topics: Vec<i16>,
     pub source_topic_regex: Vec<i16>,
     pub repartition_source_topics: Vec<i16>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for CopartitionGroup {
-    fn default() -> CopartitionGroup {
-        CopartitionGroup {
-            source_topics: Vec::<i16>::default(),
-            source_topic_regex: Vec::<i16>::default(),
-            repartition_source_topics: Vec::<i16>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl CopartitionGroup {
@@ -88,9 +64,7 @@ impl CopartitionGroup {
         this.source_topics = reader.array(flexible, "source_topics", |reader| reader.i16())?;
         this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
         this.repartition_source_topics = reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -108,9 +82,7 @@ impl CopartitionGroup {
             writer.i16(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -125,7 +97,7 @@ impl CopartitionGroup {
 }
 
 /// A part of [`StreamsGroupTopologyValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Subtopology {
     pub subtopology_id: String,
     pub source_topics: Vec<String>,
@@ -135,21 +107,6 @@ pub struct Subtopology {
     pub repartition_source_topics: Vec<TopicInfo>,
     pub copartition_groups: Vec<CopartitionGroup>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Subtopology {
-    fn default() -> Subtopology {
-        Subtopology {
-            subtopology_id: String::default(),
-            source_topics: Vec::<String>::default(),
-            source_topic_regex: Vec::<String>::default(),
-            state_changelog_topics: Vec::<TopicInfo>::default(),
-            repartition_sink_topics: Vec::<String>::default(),
-            repartition_source_topics: Vec::<TopicInfo>::default(),
-            copartition_groups: Vec::<CopartitionGroup>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Subtopology {
@@ -164,42 +121,20 @@ impl Subtopology {
         this.repartition_source_topics =
             reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
         this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| CopartitionGroup::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.source_topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.source_topic_regex, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.state_changelog_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.repartition_sink_topics, |writer, element| {
-            writer.string(flexible, element)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        writer.array(flexible, &self.copartition_groups, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.source_topic_regex, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.state_changelog_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.repartition_sink_topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.repartition_source_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.copartition_groups, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -221,17 +156,11 @@ impl Subtopology {
 }
 
 /// A part of [`StreamsGroupTopologyValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicConfig {
     pub key: String,
     pub value: String,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicConfig {
-    fn default() -> TopicConfig {
-        TopicConfig { key: String::default(), value: String::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TopicConfig {
@@ -240,9 +169,7 @@ impl TopicConfig {
         let mut this = Self::default();
         this.key = reader.string(flexible, "key")?;
         this.value = reader.string(flexible, "value")?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -250,9 +177,7 @@ impl TopicConfig {
         let flexible = true;
         writer.string(flexible, &self.key)?;
         writer.string(flexible, &self.value)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -266,25 +191,13 @@ impl TopicConfig {
 }
 
 /// A part of [`StreamsGroupTopologyValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicInfo {
     pub name: String,
     pub partitions: i32,
     pub replication_factor: i16,
     pub topic_configs: Vec<TopicConfig>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicInfo {
-    fn default() -> TopicInfo {
-        TopicInfo {
-            name: String::default(),
-            partitions: 0,
-            replication_factor: 0,
-            topic_configs: Vec::<TopicConfig>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TopicInfo {
@@ -295,9 +208,7 @@ impl TopicInfo {
         this.partitions = reader.i32()?;
         this.replication_factor = reader.i16()?;
         this.topic_configs = reader.array(flexible, "topic_configs", |reader| TopicConfig::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -306,13 +217,8 @@ impl TopicInfo {
         writer.string(flexible, &self.name)?;
         writer.i32(self.partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.topic_configs, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topic_configs, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `SyncGroupRequest` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SyncGroupRequest {
     pub group_id: String,
     pub generation_id: i32,
@@ -15,21 +15,6 @@ pub struct SyncGroupRequest {
     pub protocol_name: Option<String>,
     pub assignments: Vec<SyncGroupRequestAssignment>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SyncGroupRequest {
-    fn default() -> SyncGroupRequest {
-        SyncGroupRequest {
-            group_id: String::default(),
-            generation_id: 0,
-            member_id: String::default(),
-            group_instance_id: None,
-            protocol_type: None,
-            protocol_name: None,
-            assignments: Vec::<SyncGroupRequestAssignment>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for SyncGroupRequest {
@@ -82,10 +67,7 @@ impl Message for SyncGroupRequest {
         if version >= 5 {
             writer.nullable_string(flexible, self.protocol_name.as_deref())?;
         }
-        writer.array(flexible, &self.assignments, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.assignments, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -116,21 +98,11 @@ impl Message for SyncGroupRequest {
 }
 
 /// A part of [`SyncGroupRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SyncGroupRequestAssignment {
     pub member_id: String,
     pub assignment: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SyncGroupRequestAssignment {
-    fn default() -> SyncGroupRequestAssignment {
-        SyncGroupRequestAssignment {
-            member_id: String::default(),
-            assignment: Bytes::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl SyncGroupRequestAssignment {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `SyncGroupResponse` of Kafka's protocol, versions 0 to 5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct SyncGroupResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -13,19 +13,6 @@ pub struct SyncGroupResponse {
     pub protocol_name: Option<String>,
     pub assignment: Bytes,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for SyncGroupResponse {
-    fn default() -> SyncGroupResponse {
-        SyncGroupResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            protocol_type: None,
-            protocol_name: None,
-            assignment: Bytes::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for SyncGroupResponse {

@@ -5,17 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `TopicRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicRecord {
     pub name: String,
     pub topic_id: Uuid,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TopicRecord {
-    fn default() -> TopicRecord {
-        TopicRecord { name: String::default(), topic_id: Uuid::ZERO, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for TopicRecord {
@@ -31,9 +25,7 @@ impl Message for TopicRecord {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.topic_id = reader.uuid()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -44,9 +36,7 @@ impl Message for TopicRecord {
         let flexible = true;
         writer.string(flexible, &self.name)?;
         writer.uuid(self.topic_id);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -90,10 +90,7 @@ impl Message for TransactionLogValue {
         }
         writer.i32(self.transaction_timeout_ms);
         writer.i8(self.transaction_status);
-        writer.nullable_array(flexible, self.transaction_partitions.as_deref(), |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.nullable_array(flexible, self.transaction_partitions.as_deref(), |writer, element| element.encode(writer, version))?;
         writer.i64(self.transaction_last_update_timestamp_ms);
         writer.i64(self.transaction_start_timestamp_ms);
         if !(version >= 1) && !(self.client_transaction_version == 0) {
@@ -160,17 +157,11 @@ impl Message for TransactionLogValue {
 }
 
 /// A part of [`TransactionLogValue`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionsSchema {
     pub topic: String,
     pub partition_ids: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionsSchema {
-    fn default() -> PartitionsSchema {
-        PartitionsSchema { topic: String::default(), partition_ids: Vec::<i32>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl PartitionsSchema {

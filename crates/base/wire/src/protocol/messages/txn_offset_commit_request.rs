@@ -92,10 +92,7 @@ impl Message for TxnOffsetCommitRequest {
         if !(version >= 3) && !(self.group_instance_id.is_none()) {
             return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
         }
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -195,23 +192,12 @@ impl TxnOffsetCommitRequestPartition {
 }
 
 /// A part of [`TxnOffsetCommitRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TxnOffsetCommitRequestTopic {
     pub name: String,
     pub topic_id: Uuid,
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TxnOffsetCommitRequestTopic {
-    fn default() -> TxnOffsetCommitRequestTopic {
-        TxnOffsetCommitRequestTopic {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<TxnOffsetCommitRequestPartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TxnOffsetCommitRequestTopic {
@@ -239,10 +225,7 @@ impl TxnOffsetCommitRequestTopic {
         if version >= 6 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `TxnOffsetCommitResponse` of Kafka's protocol, versions 0 to 6.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TxnOffsetCommitResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<TxnOffsetCommitResponseTopic>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TxnOffsetCommitResponse {
-    fn default() -> TxnOffsetCommitResponse {
-        TxnOffsetCommitResponse {
-            throttle_time_ms: 0,
-            topics: Vec::<TxnOffsetCommitResponseTopic>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for TxnOffsetCommitResponse {
@@ -47,10 +37,7 @@ impl Message for TxnOffsetCommitResponse {
         }
         let flexible = version >= 3;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -81,17 +68,11 @@ impl Message for TxnOffsetCommitResponse {
 }
 
 /// A part of [`TxnOffsetCommitResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TxnOffsetCommitResponsePartition {
     pub partition_index: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TxnOffsetCommitResponsePartition {
-    fn default() -> TxnOffsetCommitResponsePartition {
-        TxnOffsetCommitResponsePartition { partition_index: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl TxnOffsetCommitResponsePartition {
@@ -130,23 +111,12 @@ impl TxnOffsetCommitResponsePartition {
 }
 
 /// A part of [`TxnOffsetCommitResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TxnOffsetCommitResponseTopic {
     pub name: String,
     pub topic_id: Uuid,
     pub partitions: Vec<TxnOffsetCommitResponsePartition>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for TxnOffsetCommitResponseTopic {
-    fn default() -> TxnOffsetCommitResponseTopic {
-        TxnOffsetCommitResponseTopic {
-            name: String::default(),
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<TxnOffsetCommitResponsePartition>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl TxnOffsetCommitResponseTopic {
@@ -174,10 +144,7 @@ impl TxnOffsetCommitResponseTopic {
         if version >= 6 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }

@@ -4,17 +4,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `UnregisterBrokerRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct UnregisterBrokerRecord {
     pub broker_id: i32,
     pub broker_epoch: i64,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for UnregisterBrokerRecord {
-    fn default() -> UnregisterBrokerRecord {
-        UnregisterBrokerRecord { broker_id: 0, broker_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for UnregisterBrokerRecord {
@@ -26,13 +20,10 @@ impl Message for UnregisterBrokerRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         this.broker_epoch = reader.i64()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,12 +31,9 @@ impl Message for UnregisterBrokerRecord {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `UnregisterControllerRequest` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct UnregisterControllerRequest {
     pub controller_id: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for UnregisterControllerRequest {
-    fn default() -> UnregisterControllerRequest {
-        UnregisterControllerRequest { controller_id: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for UnregisterControllerRequest {
@@ -25,12 +19,9 @@ impl Message for UnregisterControllerRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.controller_id = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -38,11 +29,8 @@ impl Message for UnregisterControllerRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.controller_id);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -37,9 +37,7 @@ impl Message for UnregisterControllerResponse {
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,9 +49,7 @@ impl Message for UnregisterControllerResponse {
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

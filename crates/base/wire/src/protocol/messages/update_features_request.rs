@@ -39,9 +39,7 @@ impl Message for UpdateFeaturesRequest {
         if version >= 1 {
             this.validate_only = reader.bool()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -51,19 +49,14 @@ impl Message for UpdateFeaturesRequest {
         }
         let flexible = true;
         writer.i32(self.timeout_ms);
-        writer.array(flexible, &self.feature_updates, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.feature_updates, |writer, element| element.encode(writer, version))?;
         if version >= 1 {
             writer.bool(self.validate_only);
         }
         if !(version >= 1) && !(!self.validate_only) {
             return Err(EncodeError::FieldNotInVersion { field: "validate_only", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -113,9 +106,7 @@ impl FeatureUpdateKey {
         if version >= 1 {
             this.upgrade_type = reader.i8()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -135,9 +126,7 @@ impl FeatureUpdateKey {
         if !(version >= 1) && !(self.upgrade_type == 1) {
             return Err(EncodeError::FieldNotInVersion { field: "upgrade_type", version });
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -42,9 +42,7 @@ impl Message for UpdateFeaturesResponse {
         if version <= 1 {
             this.results = reader.array(flexible, "results", |reader| UpdatableFeatureResult::decode(reader, version))?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -57,14 +55,9 @@ impl Message for UpdateFeaturesResponse {
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         if version <= 1 {
-            writer.array(flexible, &self.results, |writer, element| {
-                element.encode(writer, version)?;
-                Ok(())
-            })?;
+            writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -123,9 +116,7 @@ impl UpdatableFeatureResult {
         this.feature = reader.string(flexible, "feature")?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -134,9 +125,7 @@ impl UpdatableFeatureResult {
         writer.string(flexible, &self.feature)?;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

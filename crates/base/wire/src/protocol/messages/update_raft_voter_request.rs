@@ -47,9 +47,7 @@ impl Message for UpdateRaftVoterRequest {
         this.voter_directory_id = reader.uuid()?;
         this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
         this.kraft_version_feature = KRaftVersionFeature::decode(reader, version)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -62,14 +60,9 @@ impl Message for UpdateRaftVoterRequest {
         writer.i32(self.current_leader_epoch);
         writer.i32(self.voter_id);
         writer.uuid(self.voter_directory_id);
-        writer.array(flexible, &self.listeners, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
         self.kraft_version_feature.encode(writer, version)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -87,38 +80,26 @@ impl Message for UpdateRaftVoterRequest {
 }
 
 /// A part of [`UpdateRaftVoterRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct KRaftVersionFeature {
     pub min_supported_version: i16,
     pub max_supported_version: i16,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for KRaftVersionFeature {
-    fn default() -> KRaftVersionFeature {
-        KRaftVersionFeature { min_supported_version: 0, max_supported_version: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl KRaftVersionFeature {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i16(self.min_supported_version);
         writer.i16(self.max_supported_version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -132,18 +113,12 @@ impl KRaftVersionFeature {
 }
 
 /// A part of [`UpdateRaftVoterRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Listener {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Listener {
-    fn default() -> Listener {
-        Listener { name: String::default(), host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Listener {
@@ -153,9 +128,7 @@ impl Listener {
         this.name = reader.string(flexible, "name")?;
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -164,9 +137,7 @@ impl Listener {
         writer.string(flexible, &self.name)?;
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,23 +4,12 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `UpdateRaftVoterResponse` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct UpdateRaftVoterResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
     pub current_leader: CurrentLeader,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for UpdateRaftVoterResponse {
-    fn default() -> UpdateRaftVoterResponse {
-        UpdateRaftVoterResponse {
-            throttle_time_ms: 0,
-            error_code: 0,
-            current_leader: CurrentLeader::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for UpdateRaftVoterResponse {
@@ -32,19 +21,16 @@ impl Message for UpdateRaftVoterResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
-        if flexible {
-            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
-                match tag {
-                    0 => this.current_leader = CurrentLeader::decode(reader, version)?,
-                    _ => return Ok(false),
-                }
-                Ok(true)
-            })?;
-        }
+        reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
+            match tag {
+                0 => this.current_leader = CurrentLeader::decode(reader, version)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 
@@ -52,19 +38,16 @@ impl Message for UpdateRaftVoterResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
-        let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        if flexible {
-            let mut fields = Vec::new();
-            if !(self.current_leader == CurrentLeader::default()) {
-                fields.push(tagged(0, |writer| {
-                    self.current_leader.encode(writer, version)?;
-                    Ok(())
-                })?);
-            }
-            writer.tagged_fields(&fields, &self.unknown_tagged_fields);
+        let mut fields = Vec::new();
+        if !(self.current_leader == CurrentLeader::default()) {
+            fields.push(tagged(0, |writer| {
+                self.current_leader.encode(writer, version)?;
+                Ok(())
+            })?);
         }
+        writer.tagged_fields(&fields, &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -116,9 +99,7 @@ impl CurrentLeader {
         this.leader_epoch = reader.i32()?;
         this.host = reader.string(flexible, "host")?;
         this.port = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -128,9 +109,7 @@ impl CurrentLeader {
         writer.i32(self.leader_epoch);
         writer.string(flexible, &self.host)?;
         writer.i32(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 /// `UserScramCredentialRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct UserScramCredentialRecord {
     pub name: String,
     pub mechanism: i8,
@@ -14,20 +14,6 @@ pub struct UserScramCredentialRecord {
     pub server_key: Bytes,
     pub iterations: i32,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for UserScramCredentialRecord {
-    fn default() -> UserScramCredentialRecord {
-        UserScramCredentialRecord {
-            name: String::default(),
-            mechanism: 0,
-            salt: Bytes::default(),
-            stored_key: Bytes::default(),
-            server_key: Bytes::default(),
-            iterations: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for UserScramCredentialRecord {
@@ -47,9 +33,7 @@ impl Message for UserScramCredentialRecord {
         this.stored_key = reader.bytes(flexible, "stored_key")?;
         this.server_key = reader.bytes(flexible, "server_key")?;
         this.iterations = reader.i32()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -64,9 +48,7 @@ impl Message for UserScramCredentialRecord {
         writer.bytes(flexible, &self.stored_key)?;
         writer.bytes(flexible, &self.server_key)?;
         writer.i32(self.iterations);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,17 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `VotersRecord` of Kafka's protocol, versions 0 to 0.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct VotersRecord {
     pub version: i16,
     pub voters: Vec<Voter>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for VotersRecord {
-    fn default() -> VotersRecord {
-        VotersRecord { version: 0, voters: Vec::<Voter>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for VotersRecord {
@@ -31,9 +25,7 @@ impl Message for VotersRecord {
         let mut this = Self::default();
         this.version = reader.i16()?;
         this.voters = reader.array(flexible, "voters", |reader| Voter::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -43,13 +35,8 @@ impl Message for VotersRecord {
         }
         let flexible = true;
         writer.i16(self.version);
-        writer.array(flexible, &self.voters, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.voters, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -63,18 +50,12 @@ impl Message for VotersRecord {
 }
 
 /// A part of [`VotersRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Endpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Endpoint {
-    fn default() -> Endpoint {
-        Endpoint { name: String::default(), host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Endpoint {
@@ -84,9 +65,7 @@ impl Endpoint {
         this.name = reader.string(flexible, "name")?;
         this.host = reader.string(flexible, "host")?;
         this.port = reader.u16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -95,9 +74,7 @@ impl Endpoint {
         writer.string(flexible, &self.name)?;
         writer.string(flexible, &self.host)?;
         writer.u16(self.port);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -112,38 +89,26 @@ impl Endpoint {
 }
 
 /// A part of [`VotersRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct KRaftVersionFeature {
     pub min_supported_version: i16,
     pub max_supported_version: i16,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for KRaftVersionFeature {
-    fn default() -> KRaftVersionFeature {
-        KRaftVersionFeature { min_supported_version: 0, max_supported_version: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl KRaftVersionFeature {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.min_supported_version = reader.i16()?;
         this.max_supported_version = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i16(self.min_supported_version);
         writer.i16(self.max_supported_version);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -157,25 +122,13 @@ impl KRaftVersionFeature {
 }
 
 /// A part of [`VotersRecord`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Voter {
     pub voter_id: i32,
     pub voter_directory_id: Uuid,
     pub endpoints: Vec<Endpoint>,
     pub kraft_version_feature: KRaftVersionFeature,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for Voter {
-    fn default() -> Voter {
-        Voter {
-            voter_id: 0,
-            voter_directory_id: Uuid::ZERO,
-            endpoints: Vec::<Endpoint>::default(),
-            kraft_version_feature: KRaftVersionFeature::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Voter {
@@ -186,9 +139,7 @@ impl Voter {
         this.voter_directory_id = reader.uuid()?;
         this.endpoints = reader.array(flexible, "endpoints", |reader| Endpoint::decode(reader, version))?;
         this.kraft_version_feature = KRaftVersionFeature::decode(reader, version)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -196,14 +147,9 @@ impl Voter {
         let flexible = true;
         writer.i32(self.voter_id);
         writer.uuid(self.voter_directory_id);
-        writer.array(flexible, &self.endpoints, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.endpoints, |writer, element| element.encode(writer, version))?;
         self.kraft_version_feature.encode(writer, version)?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,21 +5,11 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `WriteShareGroupStateRequest` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteShareGroupStateRequest {
     pub group_id: String,
     pub topics: Vec<WriteStateData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WriteShareGroupStateRequest {
-    fn default() -> WriteShareGroupStateRequest {
-        WriteShareGroupStateRequest {
-            group_id: String::default(),
-            topics: Vec::<WriteStateData>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl Message for WriteShareGroupStateRequest {
@@ -35,9 +25,7 @@ impl Message for WriteShareGroupStateRequest {
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
         this.topics = reader.array(flexible, "topics", |reader| WriteStateData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -47,13 +35,8 @@ impl Message for WriteShareGroupStateRequest {
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -104,9 +87,7 @@ impl PartitionData {
             this.delivery_complete_count = reader.i32()?;
         }
         this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -119,13 +100,8 @@ impl PartitionData {
         if version >= 1 {
             writer.i32(self.delivery_complete_count);
         }
-        writer.array(flexible, &self.state_batches, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.state_batches, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -145,7 +121,7 @@ impl PartitionData {
 }
 
 /// A part of [`WriteShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct StateBatch {
     pub first_offset: i64,
     pub last_offset: i64,
@@ -154,35 +130,23 @@ pub struct StateBatch {
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for StateBatch {
-    fn default() -> StateBatch {
-        StateBatch { first_offset: 0, last_offset: 0, delivery_state: 0, delivery_count: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl StateBatch {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
         this.delivery_state = reader.i8()?;
         this.delivery_count = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i64(self.first_offset);
         writer.i64(self.last_offset);
         writer.i8(self.delivery_state);
         writer.i16(self.delivery_count);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -198,17 +162,11 @@ impl StateBatch {
 }
 
 /// A part of [`WriteShareGroupStateRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteStateData {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionData>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WriteStateData {
-    fn default() -> WriteStateData {
-        WriteStateData { topic_id: Uuid::ZERO, partitions: Vec::<PartitionData>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl WriteStateData {
@@ -217,22 +175,15 @@ impl WriteStateData {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -5,16 +5,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `WriteShareGroupStateResponse` of Kafka's protocol, versions 0 to 1.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteShareGroupStateResponse {
     pub results: Vec<WriteStateResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WriteShareGroupStateResponse {
-    fn default() -> WriteShareGroupStateResponse {
-        WriteShareGroupStateResponse { results: Vec::<WriteStateResult>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for WriteShareGroupStateResponse {
@@ -29,9 +23,7 @@ impl Message for WriteShareGroupStateResponse {
         let flexible = true;
         let mut this = Self::default();
         this.results = reader.array(flexible, "results", |reader| WriteStateResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -40,13 +32,8 @@ impl Message for WriteShareGroupStateResponse {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.results, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -65,18 +52,12 @@ impl Message for WriteShareGroupStateResponse {
 }
 
 /// A part of [`WriteShareGroupStateResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PartitionResult {
     pub partition: i32,
     pub error_code: i16,
     pub error_message: Option<String>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for PartitionResult {
-    fn default() -> PartitionResult {
-        PartitionResult { partition: 0, error_code: 0, error_message: None, unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl PartitionResult {
@@ -86,9 +67,7 @@ impl PartitionResult {
         this.partition = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -97,9 +76,7 @@ impl PartitionResult {
         writer.i32(self.partition);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -118,21 +95,11 @@ impl PartitionResult {
 }
 
 /// A part of [`WriteShareGroupStateResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteStateResult {
     pub topic_id: Uuid,
     pub partitions: Vec<PartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WriteStateResult {
-    fn default() -> WriteStateResult {
-        WriteStateResult {
-            topic_id: Uuid::ZERO,
-            partitions: Vec::<PartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl WriteStateResult {
@@ -141,22 +108,15 @@ impl WriteStateResult {
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
         this.partitions = reader.array(flexible, "partitions", |reader| PartitionResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `WriteTxnMarkersRequest` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteTxnMarkersRequest {
     pub markers: Vec<WritableTxnMarker>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WriteTxnMarkersRequest {
-    fn default() -> WriteTxnMarkersRequest {
-        WriteTxnMarkersRequest { markers: Vec::<WritableTxnMarker>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for WriteTxnMarkersRequest {
@@ -28,9 +22,7 @@ impl Message for WriteTxnMarkersRequest {
         let flexible = true;
         let mut this = Self::default();
         this.markers = reader.array(flexible, "markers", |reader| WritableTxnMarker::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -39,13 +31,8 @@ impl Message for WriteTxnMarkersRequest {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.markers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.markers, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -58,7 +45,7 @@ impl Message for WriteTxnMarkersRequest {
 }
 
 /// A part of [`WriteTxnMarkersRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WritableTxnMarker {
     pub producer_id: i64,
     pub producer_epoch: i16,
@@ -67,20 +54,6 @@ pub struct WritableTxnMarker {
     pub coordinator_epoch: i32,
     pub transaction_version: i8,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WritableTxnMarker {
-    fn default() -> WritableTxnMarker {
-        WritableTxnMarker {
-            producer_id: 0,
-            producer_epoch: 0,
-            transaction_result: false,
-            topics: Vec::<WritableTxnMarkerTopic>::default(),
-            coordinator_epoch: 0,
-            transaction_version: 0,
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl WritableTxnMarker {
@@ -95,9 +68,7 @@ impl WritableTxnMarker {
         if version >= 2 {
             this.transaction_version = reader.i8()?;
         }
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -106,17 +77,12 @@ impl WritableTxnMarker {
         writer.i64(self.producer_id);
         writer.i16(self.producer_epoch);
         writer.bool(self.transaction_result);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
         writer.i32(self.coordinator_epoch);
         if version >= 2 {
             writer.i8(self.transaction_version);
         }
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -136,21 +102,11 @@ impl WritableTxnMarker {
 }
 
 /// A part of [`WriteTxnMarkersRequest`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WritableTxnMarkerTopic {
     pub name: String,
     pub partition_indexes: Vec<i32>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WritableTxnMarkerTopic {
-    fn default() -> WritableTxnMarkerTopic {
-        WritableTxnMarkerTopic {
-            name: String::default(),
-            partition_indexes: Vec::<i32>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl WritableTxnMarkerTopic {
@@ -159,9 +115,7 @@ impl WritableTxnMarkerTopic {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -172,9 +126,7 @@ impl WritableTxnMarkerTopic {
             writer.i32(*element);
             Ok(())
         })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 

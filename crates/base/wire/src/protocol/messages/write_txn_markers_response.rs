@@ -4,16 +4,10 @@ use crate::protocol::codec::*;
 use serde_json::{Map, Value};
 
 /// `WriteTxnMarkersResponse` of Kafka's protocol, versions 1 to 2.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteTxnMarkersResponse {
     pub markers: Vec<WritableTxnMarkerResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WriteTxnMarkersResponse {
-    fn default() -> WriteTxnMarkersResponse {
-        WriteTxnMarkersResponse { markers: Vec::<WritableTxnMarkerResult>::default(), unknown_tagged_fields: TaggedFields::default() }
-    }
 }
 
 impl Message for WriteTxnMarkersResponse {
@@ -28,9 +22,7 @@ impl Message for WriteTxnMarkersResponse {
         let flexible = true;
         let mut this = Self::default();
         this.markers = reader.array(flexible, "markers", |reader| WritableTxnMarkerResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
@@ -39,13 +31,8 @@ impl Message for WriteTxnMarkersResponse {
             return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         let flexible = true;
-        writer.array(flexible, &self.markers, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.markers, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -64,38 +51,26 @@ impl Message for WriteTxnMarkersResponse {
 }
 
 /// A part of [`WriteTxnMarkersResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WritableTxnMarkerPartitionResult {
     pub partition_index: i32,
     pub error_code: i16,
     pub unknown_tagged_fields: TaggedFields,
 }
 
-impl Default for WritableTxnMarkerPartitionResult {
-    fn default() -> WritableTxnMarkerPartitionResult {
-        WritableTxnMarkerPartitionResult { partition_index: 0, error_code: 0, unknown_tagged_fields: TaggedFields::default() }
-    }
-}
-
 impl WritableTxnMarkerPartitionResult {
     pub(crate) fn decode(reader: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
-        let flexible = true;
         let mut this = Self::default();
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        let flexible = true;
         writer.i32(self.partition_index);
         writer.i16(self.error_code);
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -113,21 +88,11 @@ impl WritableTxnMarkerPartitionResult {
 }
 
 /// A part of [`WriteTxnMarkersResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WritableTxnMarkerResult {
     pub producer_id: i64,
     pub topics: Vec<WritableTxnMarkerTopicResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WritableTxnMarkerResult {
-    fn default() -> WritableTxnMarkerResult {
-        WritableTxnMarkerResult {
-            producer_id: 0,
-            topics: Vec::<WritableTxnMarkerTopicResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl WritableTxnMarkerResult {
@@ -136,22 +101,15 @@ impl WritableTxnMarkerResult {
         let mut this = Self::default();
         this.producer_id = reader.i64()?;
         this.topics = reader.array(flexible, "topics", |reader| WritableTxnMarkerTopicResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i64(self.producer_id);
-        writer.array(flexible, &self.topics, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
@@ -171,21 +129,11 @@ impl WritableTxnMarkerResult {
 }
 
 /// A part of [`WriteTxnMarkersResponse`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct WritableTxnMarkerTopicResult {
     pub name: String,
     pub partitions: Vec<WritableTxnMarkerPartitionResult>,
     pub unknown_tagged_fields: TaggedFields,
-}
-
-impl Default for WritableTxnMarkerTopicResult {
-    fn default() -> WritableTxnMarkerTopicResult {
-        WritableTxnMarkerTopicResult {
-            name: String::default(),
-            partitions: Vec::<WritableTxnMarkerPartitionResult>::default(),
-            unknown_tagged_fields: TaggedFields::default(),
-        }
-    }
 }
 
 impl WritableTxnMarkerTopicResult {
@@ -194,22 +142,15 @@ impl WritableTxnMarkerTopicResult {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.array(flexible, "partitions", |reader| WritableTxnMarkerPartitionResult::decode(reader, version))?;
-        if flexible {
-            reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
-        }
+        reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| {
-            element.encode(writer, version)?;
-            Ok(())
-        })?;
-        if flexible {
-            writer.tagged_fields(&[], &self.unknown_tagged_fields);
-        }
+        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
 
