@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::retries::{RetryKind, report_retry};
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::Instant;
@@ -117,6 +118,43 @@ impl Backoff {
     }
 }
 
+/// Measures how long one operation has been failing, and reports each failure to the running tool.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RetryTimer(Option<(RetryKind, Instant)>);
+
+impl RetryTimer {
+    pub(crate) fn failed(&mut self, error: &ClientError) {
+        match error {
+            ClientError::TimedOut { last: Some(last), .. } => self.failed(last),
+            ClientError::Connect(_) => self.report(RetryKind::UnreachableBroker, error),
+            // The user has already waited for the request timeout.
+            ClientError::Request(RequestError::TimedOut { .. }) => report_retry(RetryKind::Other, error, Duration::MAX),
+            _ if error.is(ErrorCode::UnknownTopicOrPartition) => self.report(RetryKind::MissingTopic, error),
+            _ => self.report(RetryKind::Other, error),
+        }
+    }
+
+    /// Notes a topic that cannot be used for lack of a leader, or that there is none.
+    pub(crate) fn set_leaderless(&mut self, topic: Option<&String>) {
+        match topic {
+            Some(topic) => self.report(RetryKind::Other, &format_args!("a partition of topic '{topic}' has no leader")),
+            None => self.reset(),
+        }
+    }
+
+    pub(crate) fn reset(&mut self) {
+        self.0 = None;
+    }
+
+    fn report(&mut self, kind: RetryKind, cause: &dyn std::fmt::Display) {
+        // Errors such as a loading coordinator are normal just after an outage, so time them anew.
+        self.0.take_if(|(last, _)| *last == RetryKind::UnreachableBroker && kind != *last);
+        let since = self.0.map_or_else(Instant::now, |(_, since)| since);
+        self.0 = Some((kind, since));
+        report_retry(kind, cause, since.elapsed());
+    }
+}
+
 /// The retry state of one call: its deadline, retry limit and backoff.
 #[derive(Debug)]
 pub struct Attempts<'a> {
@@ -126,11 +164,20 @@ pub struct Attempts<'a> {
     retries: u32,
     backoff: &'a Backoff,
     failures: u32,
+    timer: RetryTimer,
 }
 
 impl<'a> Attempts<'a> {
     pub fn new(call: &'static str, timeout: Duration, backoff: &'a Backoff) -> Attempts<'a> {
-        Attempts { call, timeout, deadline: Instant::now() + timeout.min(MAX_TIMEOUT), retries: u32::MAX, backoff, failures: 0 }
+        Attempts {
+            call,
+            timeout,
+            deadline: Instant::now() + timeout.min(MAX_TIMEOUT),
+            retries: u32::MAX,
+            backoff,
+            failures: 0,
+            timer: RetryTimer::default(),
+        }
     }
 
     /// Caps the retries at `retries`, and the deadline at `deadline`.
@@ -150,6 +197,7 @@ impl<'a> Attempts<'a> {
             return Err(ClientError::TimedOut { call: self.call, timeout: self.timeout, last: Some(Box::new(error)) });
         }
         tracing::debug!(call = self.call, %error, ?pause, "retrying");
+        self.timer.failed(&error);
         tokio::time::sleep(pause).await;
         Ok(())
     }

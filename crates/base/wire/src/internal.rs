@@ -20,6 +20,10 @@ pub mod process {
     pub use crate::common::process::*;
 }
 
+pub mod retries {
+    pub use crate::common::retries::*;
+}
+
 pub mod service_report {
     pub use crate::protocol::service_report::*;
 }

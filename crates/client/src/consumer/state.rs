@@ -21,6 +21,7 @@ use super::seek_target::SeekTarget;
 use super::seen_epochs::SeenEpochs;
 use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata};
 use crate::metadata::Metadata;
+use crate::retry::RetryTimer;
 
 /// The maximum number of buffered responses per partition: the one being read, and the next.
 pub(super) const MAX_BUFFERED_FETCHES: u32 = 2;
@@ -103,6 +104,7 @@ pub(super) struct PartitionState {
     pub(super) asked: bool,
     pub(super) retry_at: Option<Instant>,
     pub(super) failures: u32,
+    pub(super) retry_timer: RetryTimer,
     pub(super) high_watermark: Option<i64>,
     /// When a fetch last confirmed or moved `high_watermark`; `None` if one has failed since.
     pub(super) answered_at: Option<Instant>,
@@ -131,6 +133,7 @@ impl PartitionState {
             asked: false,
             retry_at: None,
             failures: 0,
+            retry_timer: RetryTimer::default(),
             high_watermark: None,
             answered_at: None,
             log_start_offset: None,
@@ -175,6 +178,7 @@ impl PartitionState {
     pub(super) fn succeeded(&mut self) {
         self.retry_at = None;
         self.failures = 0;
+        self.retry_timer.reset();
     }
 }
 

@@ -19,7 +19,7 @@ use super::{WakeReason, connection};
 use crate::cluster::{Cluster, CoordinatorKind};
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
-use crate::retry::Recovery;
+use crate::retry::{Recovery, RetryTimer};
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -115,11 +115,21 @@ pub struct Heartbeats<P: HeartbeatProtocol> {
     in_flight: JoinSet<Result<P::Response, ClientError>>,
     next_beat: Instant,
     failures: u32,
+    retry_timer: RetryTimer,
 }
 
 impl<P: HeartbeatProtocol> Heartbeats<P> {
     pub fn new(cluster: Cluster, group_id: String, protocol: P) -> Heartbeats<P> {
-        Heartbeats { cluster, group_id, protocol, known: false, in_flight: JoinSet::new(), next_beat: Instant::now(), failures: 0 }
+        Heartbeats {
+            cluster,
+            group_id,
+            protocol,
+            known: false,
+            in_flight: JoinSet::new(),
+            next_beat: Instant::now(),
+            failures: 0,
+            retry_timer: RetryTimer::default(),
+        }
     }
 
     /// Joins, heartbeats and rejoins. Returns after a fatal error.
@@ -199,6 +209,10 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
 
     /// Handles the outcome of a heartbeat. Returns `None` if the member goes on with the next one.
     fn on_heartbeat_result(&mut self, answer: Result<P::Response, ClientError>) -> Option<NextStep> {
+        let cause = answer.as_ref().err().cloned();
+        if self.failures == 0 {
+            self.retry_timer.reset();
+        }
         let on_heartbeat_result = match answer {
             Ok(response) => self.protocol.answered(response),
             Err(error) => {
@@ -230,9 +244,12 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 self.protocol.on_fatal(error);
                 return Some(NextStep::End);
             }
-            HeartbeatOutcome::FindCoordinator => self.cluster.forget_coordinator(CoordinatorKind::Group, &self.group_id),
+            HeartbeatOutcome::FindCoordinator => {
+                self.retry_timer.failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorNotAvailable.into()));
+                self.cluster.forget_coordinator(CoordinatorKind::Group, &self.group_id);
+            }
             HeartbeatOutcome::Nonfatal(error) => self.protocol.on_error(error),
-            HeartbeatOutcome::Retry => {}
+            HeartbeatOutcome::Retry => self.retry_timer.failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorLoadInProgress.into())),
         }
         self.next_beat = Instant::now() + self.cluster.backoff().pause(self.failures);
         self.failures = self.failures.saturating_add(1);

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::sequences::ProducerSequence;
 use crate::error::{ApiError, ClientError};
+use crate::retry::RetryTimer;
 
 /// The metadata of a delivered record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,6 +177,7 @@ pub(super) struct Batch {
     pub(super) last_attempt: Instant,
     /// The number of failed attempts so far.
     pub(super) attempts: u32,
+    pub(super) retry_timer: RetryTimer,
     /// The leader epoch at the last attempt, used to skip the backoff after a leader change.
     pub(super) attempted_epoch: Option<i32>,
     /// Whether a broker may have stored the batch in an attempt that failed.
@@ -209,6 +211,7 @@ impl Batch {
             created: now,
             last_attempt: now,
             attempts: 0,
+            retry_timer: RetryTimer::default(),
             attempted_epoch: None,
             may_be_stored: false,
             closed: false,

@@ -29,7 +29,7 @@ use crate::cluster::Topics;
 use crate::consumer::fetched::{CompletedFetch, ReadOptions};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::{Broker, Metadata};
-use crate::retry::{Recovery, recovery};
+use crate::retry::{Recovery, RetryTimer, recovery};
 
 const MISSING_FROM_RESPONSE: &str = "Acknowledgement not successful due to invalid response from broker";
 
@@ -51,6 +51,9 @@ struct Driver {
     last_fetched: i32,
     metadata_in_flight: bool,
     metadata_failures: u32,
+    leader_timer: RetryTimer,
+    /// By broker.
+    fetch_timers: BTreeMap<i32, RetryTimer>,
     next_metadata: Instant,
 }
 
@@ -65,6 +68,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         last_fetched: -1,
         metadata_in_flight: false,
         metadata_failures: 0,
+        leader_timer: RetryTimer::default(),
+        fetch_timers: BTreeMap::new(),
         next_metadata: Instant::now(),
     };
     loop {
@@ -233,6 +238,8 @@ impl Driver {
                 }
             }
             Ok(response) => {
+                let leaderless = response.topics.iter().find(|topic| topic.partitions.iter().any(|partition| partition.leader_id < 0));
+                self.leader_timer.set_leaderless(leaderless.and_then(|topic| topic.name.as_ref()));
                 for topic in &response.topics {
                     let code = ErrorCode::from_code(topic.error_code);
                     failed |= code.is_error() || topic.partitions.iter().any(|partition| partition.leader_id < 0);
@@ -279,6 +286,7 @@ impl Driver {
             }
         };
         tracing::info!(node, %error, "a share session request failed");
+        self.fetch_timers.entry(node).or_default().failed(&error);
         self.back_off(node);
         if error.recovery() == Recovery::RefreshMetadata {
             self.expire_metadata();
@@ -324,6 +332,9 @@ impl Driver {
                 }
             }
         }
+        if !self.failures.contains_key(&node) {
+            self.fetch_timers.remove(&node);
+        }
         {
             let mut state = self.shared.state();
             state.acquisition_lock_timeout = lock.or(state.acquisition_lock_timeout);
@@ -346,6 +357,7 @@ impl Driver {
         let code = ErrorCode::from_code(data.error_code);
         if code.is_error() {
             tracing::debug!(partition = %partition.topic_partition, error = code.name(), "the broker rejected a share fetch");
+            self.fetch_timers.entry(node).or_default().failed(&code.into());
             self.moved(&partition, code, &data.current_leader.into());
             self.back_off(node);
             return match recovery(code) {

@@ -77,6 +77,7 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: RunWorkerFn, judge: 
     let Some((action, operands)) = options::parse_action(&options)? else { return worker(session, &options, like_kafka) };
     ottla_security::allow_commands();
     session.set_wait_limit(options.wait_limit()?);
+    session.report_retries();
     session.log_to_stderr();
     let client = Client::new(session, &options, operands.first().filter(|_| action == "check"))?;
     let runtime = runtime()?;

@@ -46,6 +46,7 @@ fn read(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<(ClientCo
     let options = Options::parse(command(), &args::args_to_utf8(words)?, false)?;
     session.choose(&options);
     session.set_wait_limit(options.wait_limit()?);
+    session.report_retries();
     session.log_to_stderr();
     ottla_security::allow_commands();
     options.require("worker-config")?;

@@ -11,6 +11,7 @@ use hyper::{Method, Request, Response};
 use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind};
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::Backoff;
+use ottla_wire::internal::retries::{RetryKind, report_retry};
 use serde_json::Value;
 
 use crate::config::{RegistryConfig, prefix_property_names};
@@ -58,6 +59,7 @@ impl Transport {
     async fn call_with_retries(&self, method: &Method, path: &str, body: Option<Bytes>) -> Result<Value> {
         let RegistryConfig { instances, max_retries, first_wait, longest_wait, .. } = &self.config;
         let (pauses, mut retries) = (Backoff::new(*first_wait, *longest_wait), 0);
+        let began = tokio::time::Instant::now();
         loop {
             let first = self.current.load(Ordering::Relaxed);
             let mut failures = Vec::new();
@@ -84,7 +86,9 @@ impl Transport {
             if retries == *max_retries || !failures.iter().any(SerdesError::is_retriable) {
                 return Err(combine_errors(failures));
             }
-            tokio::time::sleep(pauses.spread(retries, &mut Random::from_entropy())).await;
+            let pause = pauses.spread(retries, &mut Random::from_entropy());
+            report_retry(RetryKind::Other, &combine_errors(failures), began.elapsed().saturating_add(pause));
+            tokio::time::sleep(pause).await;
             retries += 1;
         }
     }

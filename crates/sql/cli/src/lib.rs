@@ -93,6 +93,7 @@ fn run_shell(
     names_brokers: bool,
 ) -> anyhow::Result<Exit> {
     session.log_to_stderr();
+    session.report_retries();
     let file = options.value("file")?.filter(|path| *path != "-");
     let script = match (statements, file) {
         (Some(_), _) if options.has("file") => return Err(Usage::new("give either statements or --file").into()),

@@ -89,6 +89,7 @@ impl Screen {
             awaits_foreground: false,
             looks,
         };
+        ottla_cli::retry_notices::stop();
         enter_full_screen()?;
         if io::stdin().is_terminal() {
             // These blocking calls cannot be cancelled, so they run on detached threads.

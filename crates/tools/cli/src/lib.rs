@@ -39,6 +39,7 @@ pub mod java_json;
 pub mod json_fields;
 mod local_broker;
 mod progress;
+pub mod retry_notices;
 pub mod secret_text;
 pub mod select;
 pub mod terminal;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::advertised;
+use super::retry_notices::{self, RetryKind};
 use super::session::Session;
 use super::terminal::printable;
 
@@ -30,6 +31,7 @@ pub struct OutageNotices {
 
 impl OutageNotices {
     pub fn new(cluster: &Cluster) -> OutageNotices {
+        retry_notices::ignore(RetryKind::UnreachableBroker);
         OutageNotices {
             lost: cluster.lost_brokers(),
             reported: LostBrokers::new(),
@@ -91,14 +93,12 @@ impl Session {
             return NoticeGuard(None);
         }
         let mut notices = notices_of(cluster);
-        let program = self.program().to_owned();
-        // Clear the current line. Any progress bar is redrawn below the notice.
-        let start = if self.terminals.stderr { "\r\x1b[K" } else { "" };
+        let prefix = self.background_prefix();
         let printing = tokio::spawn(async move {
             loop {
                 let notice = printable(&notices.next().await);
                 // Ignore write errors: stderr may be closed.
-                let _ = writeln!(io::stderr(), "{start}{program}: {notice}");
+                let _ = writeln!(io::stderr(), "{prefix}{notice}");
             }
         });
         NoticeGuard(Some(printing.abort_handle()))

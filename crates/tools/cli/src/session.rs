@@ -27,11 +27,9 @@ use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::format::{Format, wants_color};
 use super::local_broker::{self, LocalBroker};
 use super::progress::{self, BoxedFuture, WithProgress};
+pub use super::retry_notices::NOTICE_DELAY;
 use super::terminal::{EscapingWriter, printable};
-use super::{advertised, denied, java_exception, secret_text};
-
-/// How long to wait before notifying the user of an unresponsive cluster or a missing topic.
-pub const NOTICE_DELAY: Duration = Duration::from_secs(4);
+use super::{advertised, denied, java_exception, retry_notices, secret_text};
 
 /// The maximum number of clients whose connection failures a session tracks.
 const MAX_TRACKED_CLIENTS: usize = 8;
@@ -264,6 +262,19 @@ impl Session {
         let _ = logging.log_internal_errors(false).event_format(loggers::Line).try_init();
     }
 
+    /// Prints the errors that any client of this process keeps retrying, unless `--quiet` was given.
+    pub fn report_retries(&self) {
+        if !self.quiet {
+            retry_notices::start(self.background_prefix());
+        }
+    }
+
+    /// Returns the start of a notice from a background task. On a terminal it clears the current
+    /// line; any progress bar is redrawn below the notice.
+    pub(crate) fn background_prefix(&self) -> String {
+        format!("{}{}: ", if self.terminals.stderr { "\r\x1b[K" } else { "" }, self.program)
+    }
+
     /// Adapts messages to the command the user typed: replaces these phrases, and the program name.
     pub fn reword(&mut self, program: Option<String>, wording: &'static [(&'static str, &'static str)]) {
         self.program = program.unwrap_or_else(|| std::mem::take(&mut self.program));
@@ -464,6 +475,9 @@ impl Session {
             Ok(exit) => {
                 if let Some((problem, flag)) = self.unreported_diagnosis().filter(|_| exit != Exit::SUCCESS) {
                     self.warn(advertised::explain(&problem, flag));
+                }
+                if let Some(cause) = retry_notices::current_cause().filter(|_| exit.0 > 128 && !self.prints_kafkas_notices()) {
+                    self.warn(format_args!("interrupted while retrying: {cause}"));
                 }
                 exit
             }

@@ -92,6 +92,7 @@ pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyh
     }
     session.warn_of_secrets(options);
     session.set_wait_limit(options.wait_limit()?);
+    session.report_retries();
     (tool.run)(session, options)
 }
 

@@ -29,6 +29,7 @@ pub mod placement;
 pub(crate) mod process;
 pub mod properties;
 pub mod random;
+pub(crate) mod retries;
 pub mod scram;
 pub(crate) mod sort;
 #[doc(hidden)]

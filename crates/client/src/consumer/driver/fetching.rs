@@ -107,6 +107,7 @@ impl Driver {
                 topics.insert(asked.partition.topic.as_str());
                 if let Some(assigned) = state.current(&asked.partition, asked.serial) {
                     (assigned.read_replica, assigned.answered_at) = (None, None);
+                    assigned.retry_timer.failed(error);
                     assigned.back_off(self.shared.cluster.backoff().pause(assigned.failures));
                 }
             }
@@ -183,6 +184,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
         }
         code => {
             assigned.read_replica = None;
+            assigned.retry_timer.failed(&code.into());
             assigned.back_off(pause);
             tracing::debug!(partition = %asked.partition, error = code.name(), "a fetch was refused");
             let leader = &data.current_leader;

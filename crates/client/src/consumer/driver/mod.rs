@@ -421,6 +421,9 @@ impl RequestPlan {
             assigned.leader = None;
             self.is_outdated = true;
         }
+        if topic.and_then(|topic| topic.partition(partition.partition)).is_some_and(|known| known.leader.is_none()) {
+            assigned.retry_timer.set_leaderless(Some(&partition.topic));
+        }
         self.is_outdated |= is_another_topic;
         let is_old = topic.is_none_or(|topic| topic.fetched.elapsed() >= shared.settings.metadata_max_age);
         if is_old || is_another_topic || assigned.leader.is_none() {

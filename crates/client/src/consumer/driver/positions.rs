@@ -93,6 +93,7 @@ impl Driver {
                 }
                 Err(error) => error,
             };
+            assigned.retry_timer.failed(&error);
             assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
             match error.recovery() {
                 Recovery::RefreshMetadata => {
@@ -143,6 +144,7 @@ impl Driver {
                 continue;
             }
             if let Some(error) = &error {
+                assigned.retry_timer.failed(error);
                 if error.recovery() == Recovery::RefreshMetadata {
                     forget.insert(asked.partition.topic.clone());
                 }
@@ -160,6 +162,7 @@ impl Driver {
             };
             let code = ErrorCode::from_code(end.error_code);
             if code.is_error() {
+                assigned.retry_timer.failed(&code.into());
                 if recovery(code) == Recovery::RefreshMetadata {
                     forget.insert(asked.partition.topic.clone());
                 }

@@ -24,7 +24,7 @@ use crate::cluster::{Cluster, CoordinatorKind};
 use crate::conn::Connection;
 use crate::error::ClientError;
 use crate::pool::Use;
-use crate::retry::Recovery;
+use crate::retry::{Recovery, RetryTimer};
 
 /// All member types log under the consumer's target, as in Kafka, so one log level covers them.
 const LOGGER: &str = "ottla_client::consumer::group";
@@ -67,13 +67,22 @@ pub struct Group {
     member_id: String,
     generation: i32,
     last_beat: Instant,
+    join_timer: RetryTimer,
     reason: &'static str,
 }
 
 impl Group {
     /// Returns a member that has not joined yet.
     pub fn new(cluster: Cluster, settings: GroupSettings) -> Group {
-        Group { cluster, settings, member_id: String::new(), generation: -1, last_beat: Instant::now(), reason: "" }
+        Group {
+            cluster,
+            settings,
+            member_id: String::new(),
+            generation: -1,
+            last_beat: Instant::now(),
+            join_timer: RetryTimer::default(),
+            reason: "",
+        }
     }
 
     /// Returns the member's generation; -1 outside a generation.
@@ -275,8 +284,13 @@ impl Group {
         }
         let fatal = !error.recovery().is_retriable();
         tracing::debug!(target: LOGGER, %error, "joining the group failed");
+        if failures == 0 {
+            self.join_timer.reset();
+        }
         if fatal {
             protocol.on_join_failed(error);
+        } else {
+            self.join_timer.failed(&error);
         }
         sleep(self.cluster.backoff().pause(failures)).await;
         if fatal { NextStep::Wait } else { NextStep::Join }

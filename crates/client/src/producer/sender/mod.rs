@@ -35,7 +35,7 @@ use crate::conn::{Connection, RequestError};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Metadata;
 use crate::pool::Use;
-use crate::retry::Backoff;
+use crate::retry::{Backoff, RetryTimer};
 
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
 /// The last version of Produce that does not imply `transaction.version` 2.
@@ -65,6 +65,7 @@ enum Event {
 struct BrokerState {
     connection: Option<Connection>,
     connecting: bool,
+    connect_timer: RetryTimer,
     in_flight: InFlightRequests,
 }
 
@@ -100,6 +101,8 @@ pub(super) struct Sender {
     refresh_failures: u32,
     refresh_after: Instant,
     refreshed: Instant,
+    leader_timer: RetryTimer,
+    producer_id_timer: RetryTimer,
 }
 
 impl Sender {
@@ -121,6 +124,8 @@ impl Sender {
             refresh_failures: 0,
             refresh_after: Instant::now(),
             refreshed: Instant::now(),
+            leader_timer: RetryTimer::default(),
+            producer_id_timer: RetryTimer::default(),
         }
     }
 
@@ -196,6 +201,7 @@ impl Sender {
         for (broker, partitions) in &ready.brokers {
             progress |= self.serve(*broker, partitions, now, &mut next);
         }
+        self.leader_timer.set_leaderless(ready.unknown_leaders.first().filter(|_| self.refresh_failures == 0));
         if !ready.unknown_leaders.is_empty() {
             self.refresh_wanted = true;
         }
@@ -314,18 +320,26 @@ impl Sender {
                 let state = self.brokers.entry(broker).or_default();
                 state.connecting = false;
                 match outcome {
-                    Ok(connection) => state.connection = Some(connection),
+                    Ok(connection) => {
+                        state.connection = Some(connection);
+                        state.connect_timer.reset();
+                    }
                     Err(error) => {
                         tracing::debug!(broker, %error, "cannot connect");
+                        state.connect_timer.failed(&error);
                         self.refresh_wanted = true;
                         self.on_cluster_unreachable(error);
                     }
                 }
             }
-            Event::ProducerId(Ok(producer)) => self.identity = ProducerIdState::Known(producer),
+            Event::ProducerId(Ok(producer)) => {
+                self.identity = ProducerIdState::Known(producer);
+                self.producer_id_timer.reset();
+            }
             Event::ProducerId(Err(error)) => {
                 let failures = if let ProducerIdState::Requested { failures } = self.identity { failures } else { 0 };
                 if error.recovery().is_retriable() {
+                    self.producer_id_timer.failed(&error);
                     self.shared.set_last_error(error);
                     let after = Instant::now() + self.backoff.pause(failures);
                     self.identity = ProducerIdState::Wanted { after: Some(after), failures: failures + 1 };

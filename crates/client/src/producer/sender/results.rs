@@ -20,7 +20,7 @@ use crate::metadata::Broker;
 use crate::producer::Shared;
 use crate::producer::batch::{Batch, Outcome};
 use crate::producer::sequences::ErrorAction;
-use crate::retry::{Recovery, recovery};
+use crate::retry::{Recovery, RetryTimer, recovery};
 
 impl Sender {
     pub(super) fn answered(&mut self, SentBatches { batches, expired, names }: SentBatches, response: Response) {
@@ -61,6 +61,7 @@ impl Sender {
                     _ => ErrorCode::UnknownServerError,
                 };
                 tracing::debug!(%error, "a produce request failed");
+                RetryTimer::default().failed(&error);
                 self.shared.set_last_error(error);
                 self.refresh_wanted = true;
                 self.note_unanswered(&batches);
@@ -152,6 +153,7 @@ impl Sender {
             if verdict == ErrorAction::RetryWithNewEpoch {
                 self.rewrite.insert(batch.topic_partition.clone());
             }
+            batch.retry_timer.failed(&error);
             self.shared.set_last_error(error);
             batch.attempts += 1;
             let mut accumulator = self.shared.accumulator();

@@ -12,6 +12,7 @@ use crate::cluster::CoordinatorKind;
 use crate::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
 use crate::producer::sequences::ProducerIdAndEpoch;
+use crate::retry::RetryTimer;
 
 pub(in crate::producer) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
@@ -94,6 +95,7 @@ pub(in crate::producer) struct Job {
     pub(super) done: Arc<Completion>,
     pub(super) order: u64,
     pub(super) not_before: Option<Instant>,
+    pub(super) retry_timer: RetryTimer,
 }
 
 impl Job {

@@ -36,6 +36,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::sequences::ProducerIdAndEpoch;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::error::{ApiError, ClientError, TransactionError};
+use crate::retry::RetryTimer;
 
 /// The first version of InitProducerId that can bump an epoch.
 pub(super) const EPOCH_BUMP_VERSION: i16 = 3;
@@ -241,6 +242,7 @@ impl Transactions {
             done,
             order: self.next_order,
             not_before: None,
+            retry_timer: RetryTimer::default(),
         });
     }
 

@@ -33,6 +33,25 @@ pub(in crate::producer) enum JobResponse {
     End(EndTxnResponse),
 }
 
+impl JobResponse {
+    fn retriable_error(&self) -> Option<ClientError> {
+        let retriable = |code| Some(ErrorCode::from_code(code)).filter(|code| code.is_retriable()).map(ClientError::from);
+        match self {
+            JobResponse::NoCoordinator(error) | JobResponse::Failed(error) => error.recovery().is_retriable().then(|| error.clone()),
+            JobResponse::InitProducerId(response) => retriable(response.error_code),
+            JobResponse::AddOffsets(response) => retriable(response.error_code),
+            JobResponse::End(response) => retriable(response.error_code),
+            JobResponse::AddPartitions(response) => {
+                let mut partitions = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+                partitions.find_map(|partition| retriable(partition.partition_error_code))
+            }
+            JobResponse::CommitOffsets(response) => {
+                response.topics.iter().flat_map(|topic| &topic.partitions).find_map(|partition| retriable(partition.error_code))
+            }
+        }
+    }
+}
+
 /// What the sender has to do after a response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::producer) struct FollowUp {
@@ -57,7 +76,7 @@ impl Transactions {
     /// coordinator, if there was one.
     pub(in crate::producer) fn answered(
         &mut self,
-        job: Job,
+        mut job: Job,
         answer: JobResponse,
         coordinator_bumps_epochs: Option<bool>,
         now: Instant,
@@ -70,6 +89,9 @@ impl Transactions {
         if self.state == State::FatalError {
             job.done.complete(Err(self.error.clone().unwrap_or(ClientError::Closed("producer"))));
             return follow_up;
+        }
+        if let Some(error) = answer.retriable_error() {
+            job.retry_timer.failed(&error);
         }
         let outcome = match answer {
             JobResponse::NoCoordinator(error) => Err(no_coordinator(error, &job)),

@@ -45,6 +45,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         session.warn(notice);
     }
     session.set_wait_limit(options.wait_limit()?);
+    session.report_retries();
     let (route, period) = (CopyMode::read(&options)?, options::parse_time_range(&options)?);
     session.log_to_stderr();
     let runtime = runtime()?;

@@ -54,6 +54,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
     session.warn_of_secrets(&options);
     session.set_wait_limit(options.wait_limit()?);
+    session.report_retries();
     session.log_to_stderr();
     let (action, operands) = options::action(&options).map_err(advised)?;
     options.require_used_with("against-include", &["against"])?;

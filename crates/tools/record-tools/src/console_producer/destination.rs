@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_cli::exit::Failure;
+use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client::admin::{Admin, NewPartitions};
@@ -151,6 +152,7 @@ impl<'a> Destination<'a> {
         let topic = asked.record.topic;
         let exists = self.exists(topic).await?;
         let notice = format!("topic '{topic}' does not exist yet");
+        retry_notices::ignore(RetryKind::MissingTopic);
         let finding = self.producer.partitions_for(topic);
         let count = match session.with_notice(&format!("Looking for topic '{topic}'"), &notice, finding).await {
             Ok(found) => i32::try_from(found.partitions.len()).unwrap_or(i32::MAX),

@@ -22,6 +22,7 @@ use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
+use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
@@ -170,6 +171,7 @@ async fn start(session: &mut Session, request: &PerfArgs, config: &ClientConfig)
     if !session.compat() {
         let topic = &request.topic;
         let (message, notice) = (format!("Looking for topic '{topic}'"), format!("topic '{topic}' does not exist yet"));
+        retry_notices::ignore(RetryKind::MissingTopic);
         let found = session.with_notice(&message, &notice, producer.partitions_for(topic)).await;
         match found {
             Ok(_) => {}
