@@ -1,11 +1,12 @@
 //! Client internals for ottla's other crates. They may change in any release.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use crate::address_map::AddressMap;
 pub use crate::admin::group_offsets::offsets_of_groups;
 pub use crate::admin::streams_groups::{StreamsGroupDetails, streams_group_details};
-use crate::admin::{AclBinding, Admin};
+use crate::admin::{AclBinding, Admin, TopicDescription};
 use crate::cluster::Cluster;
 pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
@@ -66,6 +67,23 @@ pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool
     }
     let levels = admin.describe_features(None).await?.finalized;
     Ok(levels.get("metadata.version").is_some_and(|level| level.max >= MIN_VERSION_WITH_CIDR))
+}
+
+/// Returns a topic's replication factor, without the replicas that a reassignment is adding.
+pub async fn replication_factor(admin: &Admin, topic: &TopicDescription) -> usize {
+    const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+    // A reassignment ends once all replicas are in sync. Otherwise the smallest partition is the
+    // best estimate for a user who may not list reassignments.
+    let settled = topic.partitions.iter().find(|it| it.isr.len() == it.replicas.len());
+    let Some(partition) = settled.or_else(|| topic.partitions.iter().min_by_key(|it| it.replicas.len())) else { return 0 };
+    let wanted = [TopicPartition::new(topic.name.as_str(), partition.partition)];
+    if settled.is_none()
+        && let Ok(Ok(moves)) = tokio::time::timeout(LIST_TIMEOUT, admin.list_partition_reassignments(Some(&wanted))).await
+        && let Some(moving) = moves.get(&wanted[0])
+    {
+        return moving.replicas.len().saturating_sub(moving.adding_replicas.len());
+    }
+    partition.replicas.len()
 }
 
 pub mod lag {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use ottla_client::admin::{self, ConfigResource, IsolationLevel, ListGroupsFilter, OffsetSpec, TopicDescription};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::internal::is_property_of;
+use ottla_client::internal::replication_factor;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, TopicPartition};
 use ottla_sql::{NewTopic, Properties, TopicInfo, Topics};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -140,7 +141,7 @@ impl Kafka {
         // Tolerate errors: the user may have Read but not DescribeConfigs on the topic.
         let configs = self.admin.describe_configs(&resources, Some(&keys), false, false).await.into_values().flatten().flatten();
         let retention_ms = configs.filter(|entry| entry.name == keys[0]).find_map(|entry| entry.value?.parse().ok());
-        let replicas = described.partitions.first().map_or(0, |partition| partition.replicas.len());
+        let replicas = replication_factor(&self.admin, &described).await;
         Ok(Some(TopicInfo { partitions: described.partitions.len() as i32, replicas: replicas as i16, retention_ms }))
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_client::cluster::AutoCreate;
 use ottla_client::consumer::CLOSE_TIMEOUT;
+use ottla_client::internal::replication_factor;
 use ottla_client::{Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer};
 use ottla_sql::{Engine, MemoryTopics, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
@@ -109,9 +109,11 @@ impl Topics {
             && let Some(name) = names.iter().find(|known| known.as_str() == &**name)
         {
             // PARTITIONS and REPLICAS are compared with the real topic.
-            let topic = self.admin().cluster().topic(name, AutoCreate::Never).await?;
-            let replicas = topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(1);
-            topics.insert(name, topic.partitions.len().try_into()?, replicas.try_into()?);
+            for topic in self.admin().describe_topics(std::slice::from_ref(name)).await.into_values() {
+                let topic = topic?;
+                let replicas = replication_factor(self.admin(), &topic).await;
+                topics.insert(name, topic.partitions.len().try_into()?, replicas.try_into()?);
+            }
         }
         let mut engine = self.engine.clone();
         engine.apply(&engine.plan(statement, text, properties, &topics)?.command)?;
