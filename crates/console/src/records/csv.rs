@@ -5,7 +5,7 @@
 use ottla_cli::time::TimeFormat;
 use ottla_record_tools::readable;
 use ottla_record_tools::to_print::{DataFormat, PrintableRecord};
-use ottla_wire::common::escape;
+use ottla_wire::common::escape::quote_csv_text;
 use serde_json::{Value, json};
 
 use super::formats::{Format, Formats};
@@ -25,29 +25,19 @@ fn text(bytes: &[u8], format: Format) -> String {
     }
 }
 
-fn escape_cell(text: &str) -> String {
-    let mut cell = escape::escape_csv_cell(text).into_owned();
-    let is_formula = |rest: &str| rest.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    if text.split(';').skip(1).any(is_formula) {
-        let escaped = if cell == text { format!("'{}", text.replace('\\', r"\\")) } else { cell };
-        cell = escaped.replace(';', r"\u003b");
-    }
-    format!("\"{}\"", cell.replace('"', "\"\""))
-}
-
 /// Formats a CSV line. A null key or value is an empty cell, and an empty one is `""`.
 pub(crate) fn line(record: &PrintableRecord<'_>, formats: Formats) -> String {
     let [key, value] = [(record.key, 0), (record.value, 1)].map(|(bytes, at)| match (bytes, record.shown[at]) {
         (None, _) => String::new(),
-        (Some(bytes), DataFormat::Bytes) => escape_cell(&text(bytes, formats.parts[at])),
+        (Some(bytes), DataFormat::Bytes) => quote_csv_text(&text(bytes, formats.parts[at])),
         (Some(json), DataFormat::Json(_)) => match serde_json::from_slice(json) {
-            Ok(Value::String(text)) => escape_cell(&text),
+            Ok(Value::String(text)) => quote_csv_text(&text),
             Ok(Value::Number(_)) => String::from_utf8_lossy(json).into_owned(),
-            _ => escape_cell(&String::from_utf8_lossy(json)),
+            _ => quote_csv_text(&String::from_utf8_lossy(json)),
         },
     });
     let header = |it: &ottla_client::RecordHeader| json!({"key": text(&it.key, Format::AUTO), "value": it.value.as_ref().map(|value| text(value, formats.headers))});
-    let headers = (!record.headers.is_empty()).then(|| escape_cell(&record.headers.iter().map(header).collect::<Value>().to_string()));
+    let headers = (!record.headers.is_empty()).then(|| quote_csv_text(&record.headers.iter().map(header).collect::<Value>().to_string()));
     let time = (record.timestamp >= 0).then(|| TimeFormat::Utc.text(record.timestamp));
     format!("{},{},{},{key},{value},{}\r\n", record.partition, record.offset, time.unwrap_or_default(), headers.unwrap_or_default())
 }

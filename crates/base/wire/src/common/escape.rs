@@ -91,6 +91,17 @@ pub fn escape_csv_cell(name: &str) -> Cow<'_, str> {
     text.into()
 }
 
+/// Quotes text as a CSV cell that is no formula, even for a spreadsheet that splits on semicolons.
+pub fn quote_csv_text(text: &str) -> String {
+    let mut cell = escape_csv_cell(text).into_owned();
+    let is_formula = |rest: &str| rest.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    if text.split(';').skip(1).any(is_formula) {
+        let escaped = if cell == text { format!("'{}", text.replace('\\', r"\\")) } else { cell };
+        cell = escaped.replace(';', r"\u003b");
+    }
+    format!("\"{}\"", cell.replace('"', "\"\""))
+}
+
 /// The inverse of [`escape_csv_cell`]. Any other string is returned unchanged.
 pub fn unescape_csv_cell(text: &str) -> String {
     text.strip_prefix('\'').and_then(unescaped).filter(|name| escape_csv_cell(name) == text).unwrap_or_else(|| text.to_owned())
