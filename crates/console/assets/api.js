@@ -513,7 +513,7 @@ export const deleteAcls = route('acls/delete');
  */
 export const may = route('acls/may');
 
-/** @type {Route<{}, {rows: {name: string, credentials: {mechanism: string, iterations: number}[]}[]}>} */
+/** @type {Route<{}, {rows: {name: string, credentials: {mechanism: string, iterations: number}[]}[], hasSingleStore: boolean}>} */
 export const users = route('users');
 
 /** @type {Change<{user: string, mechanism: 'SCRAM-SHA-256'|'SCRAM-SHA-512', password: string}>} */

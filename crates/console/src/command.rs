@@ -11,7 +11,7 @@ use clap::{Arg, Command};
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::help::{help, version};
-use ottla_cli::profile::{self, Profiles};
+use ottla_cli::profile::{self, ProfileService, Profiles};
 use ottla_cli::session::Session;
 use ottla_cli::{connect, schema_registry, secret};
 use ottla_client::Profile;
@@ -175,7 +175,7 @@ fn read_settings(session: &mut Session, options: &Options, words: Vec<String>) -
     if tls.as_ref().is_some_and(Properties::is_empty) {
         return Err(Usage::new("the --tls-config file has no properties").into());
     }
-    let Profile { name, properties: client, guard, .. } = resolve_profile(session, options)?;
+    let Profile { name, properties: client, guard, .. } = connect::resolve_profile(session, options)?;
     let entry = Profiles::load(session)?.profiles.remove(&name).unwrap_or_default();
     let registry = match schema_registry::find(session, options, &Properties::new())? {
         None => None,
@@ -185,6 +185,11 @@ fn read_settings(session: &mut Session, options: &Options, words: Vec<String>) -
                 trust = settings::truststore_properties(&client, "schema.registry.");
             }
             let url = own.url().to_string();
+            if let Some(service) =
+                ProfileService::from_properties(&client, "schema-registry").filter(|it| trust.is_empty() && it.is_at(&url))
+            {
+                trust = settings::truststore_properties(&service.tls()?, "");
+            }
             Some((own, Service::new(&url, trust, None)?))
         }
     };
@@ -202,29 +207,12 @@ fn read_settings(session: &mut Session, options: &Options, words: Vec<String>) -
         asks_first: entry.ask_first,
         is_read_only: options.has("read-only") || entry.read_only,
         allows_connectors: options.has("allow-connectors"),
-        connect: read_service_options(options, CONNECT_FLAGS)?,
-        sql: read_service_options(options, SQL_FLAGS)?,
+        connect: read_service_options(session, options, CONNECT_FLAGS)?,
+        sql: read_service_options(session, options, SQL_FLAGS)?,
         registry,
         client,
         guard,
     })
-}
-
-/// Returns the profile with the properties of all sources, in the tools' order of precedence.
-fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
-    const SERVERS: &str = "bootstrap.servers";
-    let mut given = options.value("command-config")?.map(|path| connect::properties_file(session, path)).transpose()?.unwrap_or_default();
-    given.extend(options.value("bootstrap-server")?.map(|servers| (SERVERS.to_owned(), servers.to_owned())));
-    let variable = connect::env_servers_unless_compat(session).filter(|servers| !servers.trim().is_empty());
-    let mut profile = connect::profile(session)?(given.get(SERVERS).map(String::as_str), variable.as_deref()).map_err(Failure::new)?;
-    if options.profile().is_none() || !profile.properties.contains_key(SERVERS) {
-        profile.properties.extend(variable.map(|servers| (SERVERS.to_owned(), servers)));
-    }
-    profile.properties.extend(given);
-    if !profile.properties.contains_key(SERVERS) {
-        return Err(Usage::new("name the brokers with --bootstrap-server or --profile").into());
-    }
-    Ok(profile)
 }
 
 fn service_guard(session: &Session, words: Vec<String>) -> ServiceGuard {
@@ -236,11 +224,20 @@ fn service_guard(session: &Session, words: Vec<String>) -> ServiceGuard {
     })
 }
 
-fn read_service_options(options: &Options, [url, user, password, authority]: [&str; 4]) -> anyhow::Result<Option<Service>> {
+fn read_service_options(
+    session: &Session,
+    options: &Options,
+    [url, user, password, authority]: [&str; 4],
+) -> anyhow::Result<Option<Service>> {
     for flag in [user, password, authority] {
         options.require_used_with(flag, &[url])?;
     }
-    let Some(address) = options.value(url)? else { return Ok(None) };
+    let Some(address) = options.value(url)? else {
+        let Some(service) = profile::service(session, options, url)? else { return Ok(None) };
+        let login = if options.has("login") { None } else { service.login()? };
+        let login = login.map(|(user, password)| Credentials { user, password: Secret::new(password) });
+        return Service::new(&service.url, settings::truststore_properties(&service.tls()?, ""), login).map(Some);
+    };
     let login = match (options.value(user)?, options.value(password)?) {
         (None, None) => None,
         (Some(user), Some(path)) => Some(Credentials { user: user.to_owned(), password: Secret::new(secret::from_file(path)?) }),

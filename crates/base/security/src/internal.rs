@@ -7,6 +7,7 @@ pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
 pub use crate::aws::source::{AwsSource, Role as AwsRole};
 pub use crate::aws::sts::{sts_url, xml_text};
+pub use crate::certificates::files::{escape as escape_property, service_url_property};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
 pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands};
@@ -20,6 +21,7 @@ pub use crate::sasl::credential_error::CredentialError;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::server::check_mechanisms;
+pub use crate::sasl::user_store::{INITIAL_USERS_FILE, NODE_USER, UserStore};
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
 pub use crate::stream::Stream;
@@ -91,7 +93,33 @@ pub fn why_cidr_never_matches(host: &str, has_networks: bool) -> Option<String> 
     }
 }
 
+/// Returns a password of 128 random bits.
+pub fn random_password() -> Result<String, String> {
+    crate::os_random::nonce()
+}
+
+/// Returns the user and password of a PLAIN or SCRAM client. Runs its password command, if any.
+pub async fn user_and_password(mut settings: Settings) -> Result<Option<(String, String)>, String> {
+    let mechanism = settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).unwrap_or_default();
+    if mechanism != "PLAIN" && !mechanism.starts_with("SCRAM-") {
+        return Ok(None);
+    }
+    // PLAIN's only message consists of the two, wherever they are configured.
+    settings.set("sasl.mechanism", "PLAIN");
+    let (_, message) = SaslClient::new(&settings).map_err(|error| error.0)?.begin(0).await?;
+    let message = String::from_utf8_lossy(&message);
+    Ok(message.trim_start_matches('\0').split_once('\0').map(|(user, password)| (user.to_owned(), password.to_owned())))
+}
+
 /// Reads a small text file, detecting its encoding.
 pub fn read_text(path: &std::path::Path) -> Result<String, String> {
     crate::text_file::read(path)
+}
+
+/// Returns a client's `sasl.jaas.config` for PLAIN or a SCRAM mechanism.
+pub fn password_entry(mechanism: &str, user: &str, password: &str) -> String {
+    let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
+    let module = if mechanism == "PLAIN" { crate::jaas::PLAIN_MODULE } else { crate::jaas::SCRAM_MODULE };
+    // The octal escape keeps config providers from resolving user input as a file reference.
+    format!("{module} required username=\"{}\" password=\"{}\";", quoted(user), quoted(password)).replace('$', "\\044")
 }

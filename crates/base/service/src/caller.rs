@@ -118,7 +118,7 @@ impl Caller {
 
     /// Returns whether the caller has unrestricted access.
     pub fn is_unrestricted(&self) -> bool {
-        matches!(self.rights, Permissions::All)
+        matches!(self.rights, Permissions::All) || matches!(&self.rights, Permissions::ClusterAcls(user) if user.is_super_user())
     }
 
     /// Returns whether the cluster's ACLs determine the caller's permissions.

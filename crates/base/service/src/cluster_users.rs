@@ -12,6 +12,7 @@ use ottla_client::admin::AclBindingFilter;
 use ottla_client::conn::AuthenticationError;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode};
 use ottla_security::acl::{Acl, Authorizer, Resource, host_text};
+use ottla_security::internal::password_entry;
 use ottla_security::principal::Principal;
 use ottla_security::secret::Secret;
 use ottla_wire::common::random::Random;
@@ -33,12 +34,7 @@ type Properties = BTreeMap<String, String>;
 
 /// Returns a client's properties with its credentials replaced by a user's.
 pub fn with_user_credentials(own: &Properties, user: &str, password: &Secret, mechanism: &str) -> Properties {
-    let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
-    let module = if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
-    let (user, password) = (quoted(user), quoted(password.expose()));
-    // The octal escape keeps config providers from resolving user input as a file reference.
-    let jaas =
-        format!("org.apache.kafka.common.security.{module} required username=\"{user}\" password=\"{password}\";").replace('$', "\\044");
+    let jaas = password_entry(mechanism, user, password.expose());
     let mut properties = own.clone();
     properties.retain(|key, _| !key.starts_with("sasl."));
     let protocol = if has_tls(own) { "SASL_SSL" } else { "SASL_PLAINTEXT" };
@@ -97,6 +93,10 @@ pub(crate) struct ClusterUser {
 impl ClusterUser {
     pub(crate) fn may(&self, address: IpAddr, operation: AclOperation, resource: Resource<'_>) -> bool {
         self.acls.decide(&self.login.2, &host_text(address), operation, resource).is_allowed()
+    }
+
+    pub(crate) fn is_super_user(&self) -> bool {
+        self.acls.is_super_user(&self.login.2)
     }
 
     pub(crate) async fn renewed(&self) -> Result<Option<ClusterUser>, ClientError> {

@@ -28,6 +28,10 @@ pub mod service_report {
     pub use crate::protocol::service_report::*;
 }
 
+pub mod user_store {
+    pub use crate::protocol::user_store::*;
+}
+
 pub mod sync {
     pub use crate::common::sync::*;
 }

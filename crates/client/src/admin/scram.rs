@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::scram::{Mechanism, random_salt};
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, user_store};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use ottla_wire::protocol::messages::describe_user_scram_credentials_request::UserName;
@@ -57,6 +57,16 @@ impl Admin {
             (result.user, ApiError::check(result.error_code, result.error_message).map(|()| infos.collect()))
         });
         Ok(results.collect_map())
+    }
+
+    /// Returns whether the broker has the single user store of `ottla serve --secure`. There, a
+    /// request replaces all credentials of a user, and may set both mechanisms.
+    #[doc(hidden)]
+    pub async fn has_single_user_store(&self) -> Result<bool, ClientError> {
+        let call = &self.call();
+        let request = DescribeUserScramCredentialsRequest { users: Some(vec![UserName::default()]), ..Default::default() };
+        let response = call.run_with_retries("describeUserScramCredentials", || async { call.cluster.send_to_any(&request).await }).await?;
+        Ok(response.unknown_tagged_fields.as_slice().iter().any(|field| field.tag == user_store::TAG))
     }
 
     /// Sets and removes credentials. Passwords are salted and hashed locally, and never sent.

@@ -532,6 +532,8 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
     ];
     // `is_known` excludes these keys, so that services do not accept them in user requests.
     let keys = keys.filter(|key| ![CONNECT_TO, CONNECT_TO_OVERRIDES].contains(key));
+    // Profiles read the URLs of services from the same file.
+    let keys = keys.filter(|key| !["ottla.schema.registry.url", "ottla.connect.url", "ottla.sql.url", "ottla.ui.url"].contains(key));
     let unknown: Vec<String> =
         keys.filter(|key| !is_known(key) && !is_of_registry(key) && !BROKER_KEYS.contains(key)).map(with_hint).collect();
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))

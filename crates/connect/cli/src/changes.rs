@@ -130,7 +130,7 @@ pub(crate) async fn run_lifecycle_action(
     names: &[String],
 ) -> anyhow::Result<Exit> {
     for name in names {
-        client.connector(name).await?;
+        client.connector_summary(name).await?;
     }
     let restart = format!("/restart?includeTasks=true&onlyFailed={}", options.has("only-failed"));
     let (method, below, verb) = match action {

@@ -11,8 +11,8 @@ use hyper::{Method, Request, StatusCode};
 use ottla_cli::args::Options;
 use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Failure, Usage};
-use ottla_cli::secret;
 use ottla_cli::session::Session;
+use ottla_cli::{profile, secret};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::{DEFAULT_PORT, encode_segment};
 use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits};
@@ -56,7 +56,13 @@ impl Client {
         }
         let given = operand.map(String::as_str).or(options.value("url")?).or(session.variable("KAFKA_CONNECT_URL"));
         let given = given.map(|url| url.trim().trim_end_matches('/').to_owned());
-        let mut tls = Properties::new();
+        let of_profile = match &given {
+            // A named worker does not depend on a usable profile.
+            Some(url) => profile::service(session, options, "connect").ok().flatten().filter(|service| service.is_at(url)),
+            None => profile::service(session, options, "connect")?,
+        };
+        let given = given.or_else(|| of_profile.as_ref().map(|service| service.url.clone()));
+        let mut tls: Properties = of_profile.as_ref().map(|service| service.tls()).transpose()?.unwrap_or_default();
         if let Some(path) = options.value("tls-config")? {
             tls = properties_file(session, path)?;
         }
@@ -77,11 +83,12 @@ impl Client {
         if !tls.is_empty() && !url.starts_with("https://") {
             return Err(Usage::new("--ca and --tls-config need a URL that begins with https://").into());
         }
-        let authorization = match (options.value("user")?, options.value("password-file")?) {
-            (None, None) => None,
-            (Some(user), Some(path)) => Some(format!("Basic {}", STANDARD.encode(format!("{user}:{}", secret::from_file(path)?)))),
+        let login = match (options.value("user")?, options.value("password-file")?) {
+            (None, None) => of_profile.map(|service| service.login()).transpose()?.flatten(),
+            (Some(user), Some(path)) => Some((user.to_owned(), secret::from_file(path)?)),
             _ => return Err(Usage::new("give --user USER together with --password-file FILE").into()),
         };
+        let authorization = login.map(|(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
         let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose()?.map(Arc::new);
         let (limit, usual) = (session.wait_limit(), Limits::default());
         let limits = Limits {
@@ -108,10 +115,36 @@ impl Client {
 
     /// Returns the name, config, tasks and type of a connector that must exist.
     pub(crate) async fn connector(&self, name: &str) -> Result<Value, Failure> {
-        if let Some(info) = self.find(&connector_path(name, "")).await? {
+        self.connector_part(name, "").await
+    }
+
+    /// Like [`Client::connector`], but returns the status if the user may not read configs. That has
+    /// the name, tasks and type too.
+    pub(crate) async fn connector_summary(&self, name: &str) -> Result<Value, Failure> {
+        match self.send(Method::GET, &connector_path(name, ""), None).await? {
+            (StatusCode::FORBIDDEN, _) => self.connector_part(name, "/status").await,
+            (StatusCode::NOT_FOUND, _) => self.connector(name).await,
+            (status, body) => self.check_status(status, body),
+        }
+    }
+
+    /// Returns the status of each connector, and its info if the user may read configs.
+    pub(crate) async fn expanded_connectors(&self) -> Result<Value, Failure> {
+        match self.send(Method::GET, "/connectors?expand=info&expand=status", None).await? {
+            (StatusCode::FORBIDDEN, _) => self.get("/connectors?expand=status").await,
+            (status, body) => self.check_status(status, body),
+        }
+    }
+
+    async fn connector_part(&self, name: &str, below: &str) -> Result<Value, Failure> {
+        if let Some(info) = self.find(&connector_path(name, below)).await? {
             return Ok(info);
         }
         let names = self.get("/connectors").await?;
+        if !below.is_empty() && json_array(&names).iter().any(|known| known == name) {
+            // No worker has started the connector yet.
+            return Ok(serde_json::json!({"name": name}));
+        }
         let near = closest(name, json_array(&names).iter().map(json_str)).map(|near| format!("did you mean '{near}'?"));
         let advice = near.unwrap_or_else(|| "'ottla connect status' lists them".to_owned());
         Err(Failure::new(format!("{} has no connector '{name}'", self.url)).advise(advice))

@@ -36,7 +36,7 @@ pub(crate) fn table<'a>(session: &Session, entries: impl Iterator<Item = (&'a st
 }
 
 pub(crate) async fn run(session: &mut Session, options: &Options, client: &Client, name: &str, tables: &[String]) -> anyhow::Result<Exit> {
-    client.connector(name).await?;
+    client.connector_summary(name).await?;
     let status = client.get(&connector_path(name, "/status")).await?;
     let is_meant = |entry: &&Value| tables.is_empty() || tables.iter().any(|table| entry["table"] == **table);
     let entries: Vec<&Value> = ledger_entries(&status).iter().filter(is_meant).collect();

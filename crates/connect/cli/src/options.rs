@@ -82,7 +82,8 @@ pub fn command() -> Command {
         ])
         .next_help_heading("Connection")
         .args([
-            value("url", "URL", "Worker URL. Defaults to KAFKA_CONNECT_URL, or http://localhost:8083").value_hint(ValueHint::Url),
+            value("url", "URL", "Worker URL. Defaults to KAFKA_CONNECT_URL, the profile's, or http://localhost:8083")
+                .value_hint(ValueHint::Url),
             value("user", "USER", "REST API username"),
             file("password-file", "Read the password from a file"),
             file("ca", "CA certificate (PEM) for the worker [default: system trust store]"),

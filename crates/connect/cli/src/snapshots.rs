@@ -36,7 +36,7 @@ pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a 
 
 /// Fails if the worker does not support snapshot requests, and suggests `signal` instead.
 async fn require_snapshot_support(session: &mut Session, client: &Client, name: &str, signal: &str) -> anyhow::Result<()> {
-    client.connector(name).await?;
+    client.connector_summary(name).await?;
     if !client.supports_ledgers(name).await? {
         let failure = Failure::new(format!("{} does not support snapshot requests", client.url));
         return Err(failure.advise(format!("send the connector a signal {signal}")).into());

@@ -91,16 +91,16 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
         // The expanded list lacks a connector that has no status.
         names = json_array(&client.get("/connectors").await?).iter().map(|name| json_str(name).to_owned()).collect();
         names.shared_sort();
-        expanded = client.get("/connectors?expand=info&expand=status").await?;
+        expanded = client.expanded_connectors().await?;
     }
     let all_progress = client.get("/progress").await.unwrap_or_default();
     let mut connectors = Vec::new();
     for name in &names {
         let progress = all_progress[name].clone();
         connectors.push(match expanded.get(name) {
-            Some(both) => Connector { info: both["info"].clone(), status: both["status"].clone(), progress },
+            Some(both) => Connector { info: both.get("info").unwrap_or(&both["status"]).clone(), status: both["status"].clone(), progress },
             None => {
-                let info = client.connector(name).await?;
+                let info = client.connector_summary(name).await?;
                 Connector { info, status: client.find(&connector_path(name, "/status")).await?.unwrap_or_default(), progress }
             }
         });
@@ -110,7 +110,8 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
 
 pub(crate) async fn run(session: &mut Session, options: &Options, client: &Client, names: &[String]) -> anyhow::Result<Exit> {
     let connectors = fetch(client, names).await?;
-    let sinks: Vec<&Value> = connectors.iter().map(|it| &it.info).filter(|info| info["type"] == "sink").collect();
+    let sinks: Vec<&Value> =
+        connectors.iter().map(|it| &it.info).filter(|info| info["type"] == "sink" && info["config"].is_object()).collect();
     let mut lags = BTreeMap::new();
     if !sinks.is_empty()
         && let Err(error) = lag::measure_sink_lags(session, options, client, &sinks, &mut lags).await

@@ -103,12 +103,13 @@ function Users() {
   const mechanisms = (/** @type {string} */ user) => load.data?.rows.find((it) => it.name === user)?.credentials.map((it) => it.mechanism) ?? [];
   return html`
     <div class="bar"><span class="spacer"></span>${action('set-user', 'Add user')}</div>
-    ${loaded(load, ({ rows }) => html`
+    ${loaded(load, ({ rows, hasSingleStore }) => html`
       ${rows.length === 0 ? empty('There are no SCRAM users', 'Users of other mechanisms are not stored in the cluster.') : pagedTable('Users', rows, [
         ['User', (it) => html`<strong>${it.name}</strong>`, 'wrap'],
         ['Mechanisms', (it) => commas(it.credentials.map(({ mechanism, iterations }) => html`${mechanism} ${faint(`${count(iterations)} iterations`)}`)), 'main'],
         ['Actions', (it) => html`${rowAction('set-user', 'Set password', it.name)}${rowAction('delete-user', 'Delete', it.name)}`, 'end'],
       ])}
+      ${hasSingleStore && html`<p class="gaps">Each password is valid for the brokers and all services, and also with the PLAIN mechanism.</p>`}
       ${dialogs({
         'set-user': (name) => change(api.setUser, {
           title: name ? 'Set a password' : 'Add a user',
@@ -123,7 +124,7 @@ function Users() {
         'delete-user': (user) => change(api.deleteUser, {
           title: 'Delete the password',
           verb: 'Delete',
-          fields: mechanisms(user).length > 1 ? [{ name: 'mechanism', label: 'Mechanism', choices: mechanisms(user) }] : [],
+          fields: !hasSingleStore && mechanisms(user).length > 1 ? [{ name: 'mechanism', label: 'Mechanism', choices: mechanisms(user) }] : [],
           request: (it) => ({ user, mechanism: mechanismOf(it.mechanism ?? mechanisms(user)[0]) }),
         }),
       })}`)}`;

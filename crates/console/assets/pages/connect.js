@@ -183,6 +183,7 @@ function content(answer, tab) {
   const { connector, config, offsets } = answer;
   if (tab === 'tasks') return tasksTab(answer);
   if (tab === 'ledger') return ledgerTab(answer);
+  if (config.length === 0) return empty('You may not read the config of this connector', 'Ask an administrator for DescribeConfigs on the cluster.');
   if (tab === 'config') {
     return html`
       ${pagedTable('Config', config, [['Name', (it) => it.name, 'mono wrap'], ['Value', (it) => it.value ?? faint('hidden'), 'mono main']])}

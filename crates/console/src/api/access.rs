@@ -206,7 +206,7 @@ pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
         .await?
         .into_iter()
         .map(|(name, all)| json!({"name": name, "credentials": all.into_iter().map(credential).collect::<Value>()}));
-    Ok(json!({"rows": rows.collect::<Value>()}))
+    Ok(json!({"rows": rows.collect::<Value>(), "hasSingleStore": call.admin().await?.has_single_user_store().await?}))
 }
 
 /// Returns the user, the mechanism, the existing credential's iterations and the CLI command.
@@ -227,13 +227,30 @@ async fn other_mechanism_warning(call: &ApiCall, user: &str, mechanism: Mechanis
 pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (password, admin) = (call.name("password")?.to_owned(), call.admin().await?);
     let (user, mechanism, old, command) = credential(call).await?;
-    let (name, iterations) = (mechanism.name(), old.unwrap_or(mechanism.min_iterations()));
-    let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Upsertion { mechanism, iterations, password }])].into();
+    let (name, has_single_store) = (mechanism.name(), admin.has_single_user_store().await?);
+    // A single store drops the mechanisms that a request omits, so set all that the user has.
+    let existing = if has_single_store { credentials(call).await?.remove(user).unwrap_or_default() } else { Vec::new() };
+    let mut changed = vec![(mechanism, old.unwrap_or(mechanism.min_iterations()))];
+    changed.extend(
+        existing.iter().filter(|(other, _)| *other != name).filter_map(|(other, count)| Some((Mechanism::from_name(other)?, *count))),
+    );
+    let upsertions = changed.iter().map(|&(mechanism, iterations)| UserScramCredentialAlteration::Upsertion {
+        mechanism,
+        iterations,
+        password: password.clone(),
+    });
+    let request = BTreeMap::from([(user.to_owned(), upsertions.collect())]);
     let apply = async move {
         single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password."))
     };
     // Omit the password from the CLI command, which then prompts for it.
-    let command = command + &flag("add-config", format!("{name}=[iterations={iterations}]"));
+    let configs: Vec<String> = changed.iter().map(|(mechanism, count)| format!("{}=[iterations={count}]", mechanism.name())).collect();
+    let command = command + &flag("add-config", configs.join(","));
+    if has_single_store {
+        let warning = "The old password stops working on the brokers and all services, also in client files and profiles";
+        let plan = ChangePlan::new(format!("User '{user}' will get a new password."), command, Box::pin(apply));
+        return Ok(plan.warn((!existing.is_empty()).then_some(warning)));
+    }
     let plan = ChangePlan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
     let shut_out = old.map(|_| format!("Clients with the old password can no longer authenticate with {name}"));
     Ok(plan.warn(shut_out).warn(other_mechanism_warning(call, user, mechanism).await?))
@@ -247,12 +264,12 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let apply = async move {
         single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("The password of '{user}' was deleted."))
     };
-    let plan = ChangePlan::new(
-        format!("The password of user '{user}' for {name} will be deleted."),
-        command + &flag("delete-config", name),
-        Box::pin(apply),
-    );
-    let other = other_mechanism_warning(call, user, mechanism).await?;
+    let (scope, other) = match admin.has_single_user_store().await? {
+        true => ("the brokers and all services", None),
+        false => (name, other_mechanism_warning(call, user, mechanism).await?),
+    };
+    let effect = format!("The password of user '{user}' for {scope} will be deleted.");
+    let plan = ChangePlan::new(effect, command + &flag("delete-config", name), Box::pin(apply));
     Ok(plan.warn(other).warn(["The user's ACLs and open broker connections are not affected"]).require_confirmation(user))
 }
 

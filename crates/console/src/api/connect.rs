@@ -63,7 +63,7 @@ async fn snapshot(call: &ApiCall) -> Option<std::sync::Arc<Snapshot>> {
 }
 
 fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Group> {
-    snapshot.filter(|_| info["type"] == "sink")?.group(&sink_group_id(info))
+    snapshot.filter(|_| info["type"] == "sink" && info["config"].is_object())?.group(&sink_group_id(info))
 }
 
 /// Returns the last non-fatal error of a connector or task. Only ottla's workers report it.
@@ -117,12 +117,20 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let rest = call.clients().connect().await?;
     let (names, expanded, progress, snapshot) =
         tokio::join!(rest.get("/connectors"), rest.get("/connectors?expand=info&expand=status"), rest.get("/progress"), snapshot(call));
+    // A user who may not read configs still sees the states.
+    let expanded = match expanded {
+        Err(problem) if problem.cause == Cause::Denied => rest.get("/connectors?expand=status").await,
+        expanded => expanded,
+    };
     let (names, expanded, progress) = (names?, expanded?, progress.unwrap_or_default());
     // Connect's expanded list omits connectors that have no status yet.
     let both = |name: &Value| {
         expanded.get(str_or_empty(name)).filter(|both| both.is_object()).cloned().unwrap_or_else(|| json!({"info": {"name": name}}))
     };
     let mut all: Vec<Value> = array_or_empty(&names).iter().map(both).collect();
+    for both in all.iter_mut().filter(|both| both["info"].is_null()) {
+        both["info"] = both["status"].clone();
+    }
     all.shared_sort_by(|one, other| str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"])));
     for both in &mut all {
         both["lag"] = sink_group(&both["info"], snapshot.as_deref()).and_then(Group::lag).into();
@@ -181,6 +189,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         rest.get("/progress"),
         snapshot(call)
     );
+    let info = info.or_else(|problem| if problem.cause == Cause::Denied { status.clone() } else { Err(problem) });
     let (info, status, topics, offsets) = (info?, status.unwrap_or_default(), topics.unwrap_or_default(), offsets.unwrap_or_default());
     let secrets = SecretKeys::fetch(rest, &info["config"]).await;
     let mut config: Vec<(&String, &Value)> = info["config"].as_object().into_iter().flatten().collect();
@@ -192,7 +201,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let offset = |it: &Value| json!({"partition": mask_url_passwords(&it["partition"].to_string()), "offset": it["offset"].to_string()});
     Ok(json!({
         "connector": connector_row(call, &info, &status, &progress.unwrap_or_default(), snapshot.as_deref()).await, "config": config.collect::<Value>(),
-        "topics": array_or_empty(&topics[name]["topics"]), "group": (info["type"] == "sink").then(|| sink_group_id(&info)),
+        "topics": array_or_empty(&topics[name]["topics"]), "group": (info["type"] == "sink" && info["config"].is_object()).then(|| sink_group_id(&info)),
         "ledger": ledger_entries(&status).iter().map(ledger_entry).collect::<Value>(),
         "snapshots": snapshots_of(&status).iter().map(table_snapshot).collect::<Value>(),
         "offsets": array_or_empty(&offsets["offsets"]).iter().take(MAX_ROWS).map(offset).collect::<Value>(),

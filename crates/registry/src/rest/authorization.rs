@@ -76,7 +76,15 @@ pub(super) fn require_version(store: &Store, call: &ApiRequest, version: &Versio
 /// Returns `version` if the caller may see it, or else a visible version with the same id.
 pub(super) fn visible_version_with_id<'a>(store: &'a Store, call: &ApiRequest, version: &'a Arc<Version>) -> Result<&'a Arc<Version>> {
     let others = store.context_of(&version.subject).into_iter().flat_map(|context| context.versions_holding_id(version.id));
-    let why = || format!("{} may describe no topic that has the schema {}; ask an administrator for that ACL", call.caller, version.id);
+    let why = || {
+        let (caller, id, topic) = (&call.caller, version.id, names::topic_of(&version.subject));
+        // Only the audit log names the topic, because the caller may not know that it exists.
+        caller.refused(&format!("the schema {id} needs Describe on the topic {topic}"));
+        format!(
+            "{caller} may describe no topic that has the schema {id}; ask an administrator for Describe on the topic that the \
+             records were first written to, which the registry's log names"
+        )
+    };
     [version]
         .into_iter()
         .chain(others)

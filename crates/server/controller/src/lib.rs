@@ -46,6 +46,7 @@ pub mod tokens;
 #[doc(hidden)]
 pub mod topic_policy;
 pub mod topics;
+mod user_store;
 #[doc(hidden)]
 pub mod validation_backup;
 
@@ -127,6 +128,7 @@ pub struct Controller {
     /// Whether topic names that differ only in case collide.
     ignores_case: bool,
     topic_policy: Arc<topic_policy::TopicPolicy>,
+    user_store: Option<Arc<ottla_security::internal::UserStore>>,
     /// The offset of each broker's last registration.
     registration_offsets: BTreeMap<i32, i64>,
     sessions: sessions::Sessions,
@@ -168,6 +170,7 @@ impl Controller {
             collisions: BTreeMap::new(),
             ignores_case: false,
             topic_policy: Arc::default(),
+            user_store: None,
             registration_offsets: BTreeMap::new(),
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
             kraft_version: 0,

@@ -21,55 +21,38 @@ const MAX_ITERATIONS: i32 = 16_384;
 enum CredentialChange<'a> {
     Delete(&'a ScramCredentialDeletion),
     Upsert(&'a ScramCredentialUpsertion),
-    Refuse(ApiError),
+}
+
+impl CredentialChange<'_> {
+    fn user_and_mechanism(&self) -> (&String, i8) {
+        match self {
+            CredentialChange::Delete(deletion) => (&deletion.name, deletion.mechanism),
+            CredentialChange::Upsert(upsertion) => (&upsertion.name, upsertion.mechanism),
+        }
+    }
 }
 
 impl Controller {
-    /// Handles AlterUserScramCredentials. A request may change each user only once.
+    /// Handles AlterUserScramCredentials. A request may change each user only once, or with a
+    /// single user store, once for each mechanism.
     pub fn alter_user_scram_credentials(
         &mut self,
         request: &AlterUserScramCredentialsRequest,
     ) -> ControllerResult<AlterUserScramCredentialsResponse> {
         let mut users: Vec<&str> = Vec::new();
-        let mut changes: BTreeMap<&str, CredentialChange<'_>> = BTreeMap::new();
+        let mut changes: BTreeMap<&str, Vec<CredentialChange<'_>>> = BTreeMap::new();
         let deletions = request.deletions.iter().map(|deletion| (deletion.name.as_str(), CredentialChange::Delete(deletion)));
         let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name.as_str(), CredentialChange::Upsert(upsertion)));
         for (user, change) in deletions.chain(upsertions) {
-            let change = match changes.get(user) {
-                // Keep the first error.
-                Some(CredentialChange::Refuse(_)) => continue,
-                Some(_) => {
-                    let text = "A user credential cannot be altered twice in the same request";
-                    CredentialChange::Refuse(ApiError::new(ErrorCode::DuplicateResource, text))
-                }
-                None => {
-                    users.push(user);
-                    match self.validate_credential(&change) {
-                        Ok(()) => change,
-                        Err(error) => CredentialChange::Refuse(error),
-                    }
-                }
-            };
-            changes.insert(user, change);
+            if !changes.contains_key(user) {
+                users.push(user);
+            }
+            changes.entry(user).or_default().push(change);
         }
         let mut records = Vec::new();
         let results = users.into_iter().map(|user| {
-            let error = match &changes[user] {
-                CredentialChange::Delete(deletion) => {
-                    let record = RemoveUserScramCredentialRecord {
-                        name: deletion.name.clone(),
-                        mechanism: deletion.mechanism,
-                        ..Default::default()
-                    };
-                    records.push(VersionedRecord::new(record, 0));
-                    ApiError::none()
-                }
-                CredentialChange::Upsert(upsertion) => {
-                    records.extend(credential_record(upsertion));
-                    ApiError::none()
-                }
-                CredentialChange::Refuse(error) => error.clone(),
-            };
+            let outcome = self.change_credentials(user, &changes[user], request).map(|changed| records.extend(changed));
+            let error = outcome.err().unwrap_or_else(ApiError::none);
             AlterUserScramCredentialsResult {
                 user: user.to_owned(),
                 error_code: error.code.code(),
@@ -81,12 +64,36 @@ impl Controller {
         ControllerResult { records, response: AlterUserScramCredentialsResponse { results, ..Default::default() } }
     }
 
+    fn change_credentials(
+        &self,
+        user: &str,
+        changes: &[CredentialChange<'_>],
+        request: &AlterUserScramCredentialsRequest,
+    ) -> Result<Vec<VersionedRecord>, ApiError> {
+        let (mut mechanisms, mut removed, mut added) = (Vec::new(), Vec::new(), Vec::new());
+        for change in changes {
+            let (_, mechanism) = change.user_and_mechanism();
+            if mechanisms.contains(&mechanism) || (self.user_store.is_none() && !mechanisms.is_empty()) {
+                return Err(ApiError::new(ErrorCode::DuplicateResource, "A user credential cannot be altered twice in the same request"));
+            }
+            mechanisms.push(mechanism);
+            self.validate_credential(change)?;
+            match change {
+                CredentialChange::Delete(_) => {
+                    let record = RemoveUserScramCredentialRecord { name: user.to_owned(), mechanism, ..Default::default() };
+                    removed.push(VersionedRecord::new(record, 0));
+                }
+                CredentialChange::Upsert(upsertion) => added.extend(credential_record(upsertion)),
+            }
+        }
+        if let Some(store) = &self.user_store {
+            removed = self.invalidate_passwords(store, user, added.is_empty(), request)?;
+        }
+        Ok([removed, added].concat())
+    }
+
     fn validate_credential(&self, change: &CredentialChange<'_>) -> Result<(), ApiError> {
-        let (name, mechanism) = match change {
-            CredentialChange::Delete(deletion) => (&deletion.name, deletion.mechanism),
-            CredentialChange::Upsert(upsertion) => (&upsertion.name, upsertion.mechanism),
-            CredentialChange::Refuse(error) => return Err(error.clone()),
-        };
+        let (name, mechanism) = change.user_and_mechanism();
         if !self.metadata_version().has_scram() {
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, "The current metadata.version does not support SCRAM"));
         }

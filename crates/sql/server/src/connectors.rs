@@ -142,10 +142,15 @@ impl ConnectClient<'_> {
     }
 
     pub(crate) async fn list(&self, kind: Option<ConnectorKind>) -> Result<Value> {
-        let all = self.get("/connectors?expand=info&expand=status", "Failed to list connectors").await?;
-        let wanted = all.as_object().into_iter().flatten().filter(|(_, it)| kind.is_none_or(|kind| it["info"]["type"] == kind_name(kind)));
+        let all = match self.get("/connectors?expand=info&expand=status", "Failed to list connectors").await {
+            // A user who may not read configs still sees the states.
+            Err(error) if error.code == FORBIDDEN => self.get("/connectors?expand=status", "Failed to list connectors").await?,
+            all => all?,
+        };
+        let type_of = |it: &Value| it.get("info").unwrap_or(&it["status"])["type"].clone();
+        let wanted = all.as_object().into_iter().flatten().filter(|(_, it)| kind.is_none_or(|kind| type_of(it) == kind_name(kind)));
         let listed = wanted.map(|(name, it)| {
-            json!({ "name": name, "type": it["info"]["type"], "className": it["info"]["config"]["connector.class"], "state": format_state(&it["status"]) })
+            json!({ "name": name, "type": type_of(it), "className": it["info"]["config"]["connector.class"], "state": format_state(&it["status"]) })
         });
         Ok(json!({ "@type": "connector_list", "connectors": listed.collect::<Vec<_>>() }))
     }
@@ -163,7 +168,11 @@ impl ConnectClient<'_> {
     /// Builds the DESCRIBE CONNECTOR entity, except for its `sources` field.
     pub(crate) async fn describe(&self, name: &str) -> Result<Value> {
         let doing = format!("Failed to query the connector {name}");
-        let (status, info) = (self.get(&path(name, "/status"), &doing).await?, self.get(&path(name, ""), &doing).await?);
+        let status = self.get(&path(name, "/status"), &doing).await?;
+        let info = match self.get(&path(name, ""), &doing).await {
+            Err(error) if error.code == FORBIDDEN => Value::Null,
+            info => info?,
+        };
         // Topic tracking may be disabled on the Connect worker.
         let topics =
             self.get(&path(name, "/topics"), &doing).await.unwrap_or_default()[name]["topics"].as_array().cloned().unwrap_or_default();

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::admin::Admin;
-use ottla_client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ProfileChooser};
+use ottla_client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Profile, ProfileChooser};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::args::{FORMER_COMMAND_CONFIG, Options};
@@ -52,6 +52,23 @@ pub fn env_servers_unless_compat(session: &Session) -> Option<String> {
 /// Returns the profile chooser. Every client config must use it, as profiles can forbid changes.
 pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
     profile::active(session, session.requested_profile())
+}
+
+/// Returns the profile with the properties of all sources, in the tools' order of precedence.
+pub fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
+    const SERVERS: &str = "bootstrap.servers";
+    let mut given = options.value("command-config")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
+    given.extend(options.value("bootstrap-server")?.map(|servers| (SERVERS.to_owned(), servers.to_owned())));
+    let variable = env_servers_unless_compat(session).filter(|servers| !servers.trim().is_empty());
+    let mut profile = profile(session)?(given.get(SERVERS).map(String::as_str), variable.as_deref()).map_err(Failure::new)?;
+    if options.profile().is_none() || !profile.properties.contains_key(SERVERS) {
+        profile.properties.extend(variable.map(|servers| (SERVERS.to_owned(), servers)));
+    }
+    profile.properties.extend(given);
+    if !profile.properties.contains_key(SERVERS) {
+        return Err(Usage::new("name the brokers with --bootstrap-server or --profile").into());
+    }
+    Ok(profile)
 }
 
 /// Builds a client config from the environment, `--bootstrap-server`, and the config files given by

@@ -15,7 +15,7 @@ use ottla_serdes::internal::{self as serdes, Registry, RegistryConfig, RegistryU
 use crate::args::{Options, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::exit::{Failure, Usage};
-use crate::profile::{ChosenBy, ChosenProfile, ProfileSelection};
+use crate::profile::{ChosenBy, ChosenProfile, ProfileSelection, ProfileService};
 use crate::secret;
 use crate::session::Session;
 
@@ -57,12 +57,16 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
     let variable = |name| session.variable(name).filter(|value| !value.trim().is_empty() && !session.compat());
     let choice = ProfileSelection::read(session, session.requested_profile())?;
     let profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
-    let Some((properties, notice)) = choose(given, variable(URL_ENV_VAR), profile.as_ref())? else {
+    let service = profile.as_ref().and_then(|profile| ProfileService::from_properties(profile.properties, "schema-registry"));
+    let Some((mut properties, notice)) = choose(given, variable(URL_ENV_VAR), profile.as_ref())? else {
         return match FLAGS.iter().find(|flag| !options.values_if_defined(flag).is_empty()) {
             Some(flag) => Err(Usage(format!("--{flag} needs --schema-registry URL")).into()),
             None => Ok(None),
         };
     };
+    if let Some(service) = service.filter(|service| properties.get(URL).is_some_and(|url| service.is_at(url))) {
+        inherit_security(&mut properties, &service)?;
+    }
     let withheld = || "not sending the credentials from the properties, because they are for a different schema registry".to_owned();
     let notice = notice.or_else(|| (is_withheld && !has_credentials(&properties)).then(withheld));
     let mut config = RegistryConfig::new(&properties)?;
@@ -71,6 +75,17 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
         session.warn(warning);
     }
     Ok(Some(Registry::new(config, Some(choice.registry_guard(&urls(&properties))))))
+}
+
+/// Adds the brokers' TLS settings and password, unless the registry has its own.
+fn inherit_security(properties: &mut Properties, service: &ProfileService) -> anyhow::Result<()> {
+    if !properties.keys().any(|key| key.starts_with("schema.registry.ssl.")) {
+        properties.extend(service.tls()?.into_iter().map(|(key, value)| (format!("schema.registry.{key}"), value)));
+    }
+    if !has_credentials(properties) {
+        properties.extend(service.login()?.map(|(user, password)| (USER_INFO.to_owned(), format!("{user}:{password}"))));
+    }
+    Ok(())
 }
 
 /// Like [`find`], but fails if no registry is configured.

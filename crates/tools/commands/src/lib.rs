@@ -30,6 +30,7 @@ mod quickstart;
 mod restore;
 mod schemas;
 mod short;
+mod users;
 
 // Code that several tools share.
 mod decisions;
@@ -241,6 +242,7 @@ const BUILT_IN: &[BuiltInCommand] = &[
     BuiltInCommand { command: quickstart::command, run: |session, words, _| quickstart::run(session, words) },
     BuiltInCommand { command: restore::command, run: |session, words, _| restore::run(session, words) },
     BuiltInCommand { command: schemas::command, run: |session, words, _| schemas::run(session, words) },
+    BuiltInCommand { command: users::command, run: |session, words, _| users::run(session, words) },
 ];
 
 /// Runs `ottla NOUN …`, which also accepts the full names of the tools. `others` are commands that

@@ -66,7 +66,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "protobuf-console-producer",
         ],
     ),
-    ("Security", &["certificates", "delegation-tokens"]),
+    ("Security", &["users", "certificates", "delegation-tokens"]),
     ("Servers and storage", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
     (
         "Benchmarks and tests",

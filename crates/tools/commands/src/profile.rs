@@ -16,7 +16,7 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, schema_registry};
 use ottla_client::internal::{CONNECT_TO, prepare_login};
 use ottla_client::{Admin, ClientConfig, ClientKind};
-use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, split_command};
+use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, service_url_property, split_command};
 use ottla_wire::internal::Collect;
 use serde_json::json;
 
@@ -63,7 +63,7 @@ fn warn_env_overrides(session: &mut Session, profiles: &Profiles) {
 pub(super) fn command() -> Command {
     let command = args::command("profile", "Save and switch cluster connections")
         .long_about(
-            "Save a cluster's addresses, client properties and Schema Registry under a name. Every tool takes --profile NAME, \
+            "Save a cluster's addresses, client properties and services under a name. Every tool takes --profile NAME, \
              and 'ottla profile use NAME' sets the current one. A profile can also make its cluster read-only, or require a \
              confirmation before changes.\n\n\
              Profiles are stored in profiles.json in $KAFKA_CONFIG_DIR, $XDG_CONFIG_HOME/ottla or ~/.config/ottla.",
@@ -82,6 +82,9 @@ pub(super) fn command() -> Command {
             value("command-property", "NAME=VALUE", "Set a client property (repeatable)"),
             value("password-command", "COMMAND", "Command that prints the SASL password"),
             value("token-command", "COMMAND", "Command that prints an OAUTHBEARER token"),
+            value("connect-url", "URL", "Kafka Connect URL. HTTPS uses the brokers' CA and password"),
+            value("sql-url", "URL", "SQL server URL. HTTPS uses the brokers' CA and password"),
+            flag("use", "Make it the current profile"),
             flag("read-only", "Reject all changes to the cluster"),
             flag("ask-first", "Confirm before changes; scripts need --yes"),
         ])
@@ -115,6 +118,9 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         "connect-to",
         "password-command",
         "token-command",
+        "connect-url",
+        "sql-url",
+        "use",
         "read-only",
         "ask-first",
     ];
@@ -185,6 +191,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     }
     properties.extend(options.mappings("connect-to").map(|mappings| (CONNECT_TO.to_owned(), mappings)));
     properties.extend(schema_registry::flag_properties(options)?);
+    add_services(options, &mut properties)?;
     // The path must be absolute, because the tools will run in other directories.
     let file = match options.value("command-config")? {
         Some(path) => Some(std::path::absolute(path)?.to_string_lossy().into_owned()),
@@ -194,23 +201,45 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     add_commands(options, &mut entry)?;
     // Validate the profile now rather than on first use.
     let merged = entry.merged()?;
+    // A registry changes how records are printed and produced, so a profile never gains one later.
+    if let Some(url) = merged.get(&service_url_property("schema-registry")).filter(|_| !merged.contains_key("schema.registry.url")) {
+        entry.properties.insert("schema.registry.url".to_owned(), url.clone());
+    }
     if !is_only_registry(&merged) {
-        let config = ClientConfig::builder(ClientKind::Admin).file(merged.clone()).build().map_err(connect::ConnectError::from)?;
+        let config = ClientConfig::builder(ClientKind::Admin).file(merged).build().map_err(connect::ConnectError::from)?;
         for warning in config.warnings() {
             session.warn(warning);
         }
     }
-    schema_registry::check_profile(session, options, merged)?;
+    schema_registry::check_profile(session, options, entry.merged()?)?;
     if profiles.profiles.contains_key(name) && !session.confirm(&format!("Replace profile '{name}'?"), true)? {
         return Ok(());
     }
     profiles.profiles.insert(name.to_owned(), entry);
+    if options.has("use") {
+        profiles.current = Some(name.to_owned());
+        warn_env_overrides(session, &profiles);
+    }
     let is_first = profiles.profiles.len() == 1 && profiles.current.is_none();
     profiles.save(session)?;
     if is_first && !session.quiet() {
         session.warn(format_args!("created; 'ottla profile use {name}' makes it the default"));
     }
     cache_cluster_id(session, name, profiles.get(name)?)
+}
+
+/// Adds `--connect-url` and `--sql-url`. With either, `--schema-registry` shares the brokers' login too.
+fn add_services(options: &Options, properties: &mut BTreeMap<String, String>) -> Result<(), Usage> {
+    for service in ["connect", "sql"] {
+        let Some(url) = options.value(&format!("{service}-url"))? else { continue };
+        if !(url.starts_with("http://") || url.starts_with("https://")) || url.contains(['@', ',']) {
+            return Err(Usage(format!("--{service}-url takes one URL without credentials, such as https://HOST:PORT")));
+        }
+        properties.insert(service_url_property(service), url.to_owned());
+        let registry = options.value("schema-registry")?.filter(|url| !url.contains(['@', ',']));
+        properties.extend(registry.map(|url| (service_url_property("schema-registry"), url.to_owned())));
+    }
+    Ok(())
 }
 
 /// Adds the client properties implied by `--password-command` and `--token-command`.

@@ -5,6 +5,7 @@
 //! - Files are replaced atomically, because running nodes and clients read them.
 //! - The CA, passwords and certificate ledger are persisted before files that depend on them.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
@@ -18,7 +19,9 @@ use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Validity};
 use super::files::{self, Files};
-use super::state::{ADMIN, CA_VALIDITY_DAYS, NODE_USER, State, needs_no_escaping, validate_host_name, validate_user_name};
+use super::state::{ADMIN, CA_VALIDITY_DAYS, State, needs_no_escaping, random_hex, validate_host_name, validate_user_name};
+use crate::sasl::user_store::NODE_USER;
+use crate::secret::Secret;
 
 const STATE_FILE: &str = "authority.json";
 /// The temporary name under which a file is written before it is renamed.
@@ -72,7 +75,7 @@ impl Directory {
             return Err(CertificatesError(format!("{} has no {STATE_FILE}, so there is nothing to revoke", path.display())));
         }
         create_folder(&path).map_err(io_error("create", &path))?;
-        let _lock = File::open(&path).and_then(|folder| folder.lock().map(|()| folder)).map_err(io_error("lock", &path))?;
+        let _lock = lock(&path)?;
 
         let found = read_state(&path)?;
         let is_new = found.is_none();
@@ -94,6 +97,25 @@ impl Directory {
         Ok(directory)
     }
 
+    /// Writes the URLs of the co-located services to each user's `client.properties`.
+    #[doc(hidden)]
+    pub fn set_services(&self, services: BTreeMap<String, String>) -> Result<(), CertificatesError> {
+        let _lock = lock(&self.path)?;
+        // Read the state again, because `ottla certificates` may have run in the meantime.
+        let Some(mut state) = read_state(&self.path)?.filter(|state| state.services != services) else { return Ok(()) };
+        state.services = services;
+        write_folder(&self.path, vec![(STATE_FILE, state.to_json())])?;
+        state.passwords.iter().try_for_each(|(user, password)| {
+            write_folder(&self.user_folder(user), vec![("client.properties", files::client_properties(&state, user, password))])
+        })
+    }
+
+    /// Returns the generated password of a user or of the nodes.
+    #[doc(hidden)]
+    pub fn password(&self, user: &str) -> Option<&Secret> {
+        if user == NODE_USER { Some(&self.state.node_password) } else { self.state.passwords.get(user) }
+    }
+
     /// Adds the existing certificates to the ledger, since older releases kept none.
     fn record_existing_certificates(&mut self) {
         let of_users = self.state.passwords.keys().map(|user| (user.clone(), self.user_folder(user).join("client.pem")));
@@ -106,11 +128,14 @@ impl Directory {
     fn revoke(&mut self, holder: &str) -> Result<(), CertificatesError> {
         let (has_certificate, is_user) = (self.state.ledger.revoke(holder), self.state.passwords.remove(holder).is_some());
         if has_certificate || is_user {
+            if holder != NODE_USER {
+                self.state.revocations.insert(holder.to_owned(), random_hex()?);
+            }
             return Ok(());
         }
         let known = self.users().join(", ");
         Err(CertificatesError(format!(
-            "'{}' has no certificate from this directory: choose from {known}, {NODE_USER}",
+            "'{}' has no certificate from this directory: choose from {known}, {NODE_USER}, or use 'ottla users remove'",
             holder.escape_debug()
         )))
     }
@@ -197,7 +222,7 @@ impl Directory {
         write_folder(&self.server_folder(), of_nodes)?;
         for ((user, password), issued) in self.state.passwords.iter().zip(of_users) {
             let folder = self.user_folder(user);
-            write_folder(&folder, files::user_files(&folder, user, password, &issued, self.state.authority.certificate()))?;
+            write_folder(&folder, files::user_files(&folder, user, password, &issued, &self.state))?;
         }
         Ok(())
     }
@@ -226,6 +251,10 @@ fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
         return Ok(None);
     }
     Err(CertificatesError(format!("{} is not empty and has no {STATE_FILE}: choose a new directory", path.display())))
+}
+
+fn lock(path: &Path) -> Result<File, CertificatesError> {
+    File::open(path).and_then(|folder| folder.lock().map(|()| folder)).map_err(io_error("lock", path))
 }
 
 fn create_folder(path: &Path) -> io::Result<()> {

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use super::authority::Issued;
-use super::state::{ADMIN, NODE_USER, State};
+use super::state::{ADMIN, State};
+use crate::sasl::user_store::{NODE_USER, REVOKED_PREFIX};
 use crate::secret::Secret;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -20,8 +21,9 @@ pub(super) type Files = Vec<(&'static str, String)>;
 pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String) -> Files {
     let own = state.node_password.expose();
     let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
+    let revoked: String = state.revocations.iter().map(|(user, id)| format!("{REVOKED_PREFIX}{user}={id}\n")).collect();
     let logins = format!(
-        "{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n"
+        "{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n{revoked}"
     );
     let authority = state.authority.certificate().to_owned();
     vec![("ca.pem", authority), ("server.pem", issued.keystore()), ("crl.pem", revocation_list), ("logins.properties", logins)]
@@ -90,18 +92,37 @@ share.coordinator.state.topic.min.isr=1
     )
 }
 
-/// Returns a user's files. The properties contain the certificates, so they work on any machine.
-pub(super) fn user_files(folder: &Path, user: &str, password: &Secret, issued: &Issued, authority: &str) -> Files {
-    let (folder, password) = (folder.display(), password.expose());
-    let [trusted, chain, key] = [authority, &issued.certificate, issued.key.expose()].map(|pem| pem.trim().replace('\n', " \\\n  "));
-    let truststore = format!("ssl.truststore.type=PEM\nssl.truststore.certificates={trusted}\n");
-    let with_password = format!(
+/// Returns the client property for the URL of a service that shares the brokers' CA and users.
+pub fn service_url_property(service: &str) -> String {
+    format!("ottla.{}.url", service.replace('-', "."))
+}
+
+fn indent_pem(pem: &str) -> String {
+    pem.trim().replace('\n', " \\\n  ")
+}
+
+fn truststore(state: &State) -> String {
+    format!("ssl.truststore.type=PEM\nssl.truststore.certificates={}\n", indent_pem(state.authority.certificate()))
+}
+
+/// Returns the text of a user's `client.properties`.
+pub(super) fn client_properties(state: &State, user: &str, password: &Secret) -> String {
+    let (password, truststore) = (password.expose(), truststore(state));
+    let services: String = state.services.iter().map(|(name, url)| format!("{}={url}\n", service_url_property(name))).collect();
+    format!(
         "{OVERWRITE_NOTICE}
 security.protocol=SASL_SSL
 sasl.mechanism=PLAIN
 sasl.jaas.config={PLAIN_MODULE} username=\"{user}\" password=\"{password}\";
-{truststore}"
-    );
+{truststore}{services}"
+    )
+}
+
+/// Returns a user's files. The properties contain the certificates, so they work on any machine.
+pub(super) fn user_files(folder: &Path, user: &str, password: &Secret, issued: &Issued, state: &State) -> Files {
+    let (with_password, truststore) = (client_properties(state, user, password), truststore(state));
+    let (folder, password, authority) = (folder.display(), password.expose(), state.authority.certificate());
+    let [chain, key] = [issued.certificate.as_str(), issued.key.expose()].map(indent_pem);
     let with_certificate = format!(
         "{OVERWRITE_NOTICE}
 security.protocol=SSL
@@ -125,7 +146,7 @@ ssl.ca.location={folder}/ca.pem
 }
 
 /// Escapes a value for a properties file, which Java reads as Latin-1.
-fn escape(value: &str) -> String {
+pub fn escape(value: &str) -> String {
     let escape = |unit: u16| match u8::try_from(unit) {
         Ok(plain @ b' '..=b'~') if plain != b'\\' => char::from(plain).to_string(),
         _ => format!("\\u{unit:04x}"),

@@ -17,7 +17,7 @@
 
 pub(crate) mod authority;
 mod directory;
-mod files;
+pub(crate) mod files;
 mod ledger;
 mod state;
 

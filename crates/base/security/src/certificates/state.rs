@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ottla_wire::internal::Collect;
-use ring::rand::{self, SystemRandom};
 use serde_json::{Value, json};
 
 use super::authority::{Authority, CertificatesError, Issued, Validity};
 use super::ledger::IssuedCertificates;
+use crate::sasl::user_store::NODE_USER;
 use crate::secret::Secret;
 use crate::tls::server_name;
 
 /// The admin super user, which every certificate directory includes.
 pub const ADMIN: &str = "admin";
-/// The super user for inter-node connections.
-pub(super) const NODE_USER: &str = "ottla-node";
 
 /// The CA should outlive the cluster, because replacing it means updating every client.
 pub(super) const CA_VALIDITY_DAYS: u32 = 30 * 365;
@@ -29,6 +27,10 @@ pub(super) struct State {
     pub(super) advertised_host: Option<String>,
     pub(super) node_password: Secret,
     pub(super) passwords: BTreeMap<String, Secret>,
+    /// A random id of each user's latest revocation, which a cluster applies once.
+    pub(super) revocations: BTreeMap<String, String>,
+    /// The URLs of the co-located services at the last start, by their names.
+    pub(super) services: BTreeMap<String, String>,
     /// The hash of the generated `server.properties`, used to detect user edits.
     pub(super) properties_hash: Option<String>,
     pub(super) ledger: IssuedCertificates,
@@ -43,6 +45,8 @@ impl State {
             advertised_host: None,
             node_password: Secret::new(random_hex()?),
             passwords: BTreeMap::new(),
+            revocations: BTreeMap::new(),
+            services: BTreeMap::new(),
             properties_hash: None,
             ledger: IssuedCertificates::default(),
         })
@@ -60,6 +64,7 @@ impl State {
             Some(issued) => ledger = IssuedCertificates::from_json(issued)?,
             None => ledger.incomplete = passwords.keys().cloned().chain([NODE_USER.to_owned()]).collect(),
         }
+        let map = |key: &str| json.get(key).map_or(Some(BTreeMap::<String, String>::new()), |map| serde_json::from_value(map.clone()).ok());
         Some(State {
             authority: Authority(Issued { certificate: text(&json["certificate"])?, key: Secret::new(text(&json["key"])?) }),
             hosts: json["hosts"].as_array()?.iter().map(|host| validate_host_name(host.as_str()?).ok()).collect::<Option<_>>()?,
@@ -67,6 +72,8 @@ impl State {
             node_password: password(&json["nodePassword"])?,
             passwords,
             ledger,
+            revocations: map("revocations")?,
+            services: map("services")?,
             properties_hash: text(&json["propertiesHash"]),
         })
     }
@@ -80,6 +87,8 @@ impl State {
             "certificate": self.authority.certificate(),
             "key": self.authority.0.key.expose(),
             "propertiesHash": self.properties_hash,
+            "revocations": self.revocations,
+            "services": self.services,
             "issued": self.ledger.to_json(),
         });
         format!("{json:#}\n")
@@ -133,8 +142,6 @@ pub(super) fn needs_no_escaping(text: &str) -> bool {
         && text.bytes().enumerate().all(|(at, byte)| byte.is_ascii_alphanumeric() || (at > 0 && b"._-".contains(&byte)))
 }
 
-fn random_hex() -> Result<String, CertificatesError> {
-    let bytes = rand::generate(&SystemRandom::new())
-        .map_err(|_| CertificatesError("failed to get random bytes from the operating system".to_owned()))?;
-    Ok(format!("{:032x}", u128::from_be_bytes(bytes.expose())))
+pub(super) fn random_hex() -> Result<String, CertificatesError> {
+    crate::os_random::nonce().map_err(CertificatesError)
 }

@@ -17,6 +17,7 @@ pub(crate) mod server;
 mod step;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod user_store;
 mod users;
 
 pub use self::client::{ClientExchange, SaslClient};

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::step::{Login, Refusal, Step, check_authorization_id};
+use super::user_store::{NODE_USER, UserStore};
+use super::users::Users;
 use crate::jaas::LoginModule;
 use crate::quote::quote;
 use crate::secret::Secret;
@@ -16,18 +18,22 @@ pub(super) fn client_message(user: &str, password: &Secret) -> Vec<u8> {
 #[derive(Debug)]
 pub(super) struct PlainServer {
     passwords: BTreeMap<String, Secret>,
+    store: Option<UserStore>,
 }
 
 impl PlainServer {
-    pub(super) fn new(module: &LoginModule) -> PlainServer {
-        PlainServer { passwords: module.below("user_").map(|(user, password)| (user.to_owned(), Secret::new(password))).collect() }
+    pub(super) fn new(module: &LoginModule, store: Option<UserStore>) -> PlainServer {
+        let passwords: BTreeMap<_, _> = module.below("user_").map(|(user, password)| (user.to_owned(), Secret::new(password))).collect();
+        // A listener with the operator's own list of users admits only those.
+        let store = store.filter(|store| passwords.get(NODE_USER).is_some_and(|own| store.node_password.matches(own.expose().as_bytes())));
+        PlainServer { passwords, store }
     }
 
     pub(super) fn has_users(&self) -> bool {
         !self.passwords.is_empty()
     }
 
-    pub(super) fn check(&self, message: &[u8]) -> Result<Step, Refusal> {
+    pub(super) fn check(&self, message: &[u8], users: &dyn Users) -> Result<Step, Refusal> {
         const INVALID: &str = "Authentication failed: Invalid username or password";
         let message = String::from_utf8_lossy(message);
         let parts: Vec<&str> = message.splitn(4, '\0').collect();
@@ -42,10 +48,14 @@ impl PlainServer {
             return Err(Refusal::new("Authentication failed: password not specified", format!("empty password for user {}", quote(user))));
         }
         // Compare even for unknown users, so that timing does not reveal which users exist.
-        let expected = self.passwords.get(user);
+        let is_imported = |listed: &Secret| self.store.as_ref().is_some_and(|store| store.is_imported(users, user, listed.expose()));
+        let expected = self.passwords.get(user).filter(|listed| !is_imported(listed));
         if !expected.unwrap_or(&Secret::new("")).matches(password.as_bytes()) {
-            let problem = if expected.is_some() { "wrong password for" } else { "unknown" };
-            return Err(Refusal::new(INVALID, format!("{problem} user {}", quote(user))));
+            let verified = self.store.as_ref().and_then(|store| store.verify(users, user, password));
+            if verified != Some(true) {
+                let problem = if expected.is_some() || verified.is_some() { "wrong password for" } else { "unknown" };
+                return Err(Refusal::new(INVALID, format!("{problem} user {}", quote(user))));
+            }
         }
         check_authorization_id(authorization_id, user)?;
         Ok(Step::Done { reply: Vec::new(), login: Login::from_user(user) })

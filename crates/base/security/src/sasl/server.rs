@@ -12,6 +12,7 @@ use super::oauthbearer::{self, TokenResult};
 use super::plain::PlainServer;
 use super::scram::server::{Challenged, ScramServer};
 use super::step::{Refusal, Step};
+use super::user_store::UserStore;
 use super::users::Users;
 use crate::delegation_token::TokenKey;
 use crate::jaas::{self, JaasContext, LoginModule};
@@ -115,7 +116,7 @@ impl SaslServer {
         Ok(ConfiguredMechanism::Ready(match mechanism {
             Mechanism::Gssapi => Authenticator::Gssapi(Arc::new(GssapiServer::new(of_listener, &context, &mut self.warnings)?)),
             Mechanism::Plain => {
-                let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE));
+                let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE), UserStore::load(settings)?);
                 let no_users = format!("no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";", jaas::PLAIN_MODULE);
                 if context.modules.is_empty() {
                     return Err(SettingError(format!("listener {listener} has {no_users}")));
@@ -178,7 +179,7 @@ impl ServerExchange {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Begun(Authenticator::Gssapi(server)) => Ok(self.apply_gssapi_step(server.accept(message)?)),
             State::HasTicket(accepted) => Ok(self.apply_gssapi_step(accepted.step(message)?)),
-            State::Begun(Authenticator::Plain(server)) => server.check(message),
+            State::Begun(Authenticator::Plain(server)) => server.check(message, users),
             State::Begun(Authenticator::Scram(server)) => {
                 let nonce = os_random::nonce().map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
                 let challenged = server.challenge(message, users, &nonce)?;

@@ -97,7 +97,7 @@ pub struct Security {
     pub tls: Properties,
     /// The properties of the broker's authorizer.
     pub rules: Properties,
-    /// The admin user as which the service authenticates.
+    /// The super user as which the service authenticates.
     pub user: String,
     pub password: Secret,
 }

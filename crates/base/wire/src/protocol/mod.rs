@@ -18,3 +18,4 @@ pub mod messages;
 pub mod records;
 pub mod registry;
 pub(crate) mod service_report;
+pub(crate) mod user_store;

@@ -19,10 +19,11 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
-use tracing::warn;
+use tracing::{info, warn};
 
 pub use self::gate::{AuthOutcome, ListenerSecurity};
 use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_security::internal::UserStore;
 use ottla_security::sasl::{SaslServer, Users};
 use ottla_security::settings::SettingError;
 use ottla_security::tls::ServerTls;
@@ -77,6 +78,20 @@ impl Authentication {
 
     pub fn users(&self, image: Arc<MetadataImage>) -> impl Users {
         MetadataUsers { image, stored: self.stored_users.get() }
+    }
+
+    /// Logs which generated passwords differ from those in the user store.
+    pub fn report_generated_passwords(&self, store: &UserStore, image: Arc<MetadataImage>) {
+        let users = self.users(image);
+        for (user, password) in &store.passwords {
+            match (store.is_imported(&users, user, password.expose()), store.verify(&users, user, password.expose())) {
+                (true, Some(false)) => info!("the password of {user} was changed, so its generated client.properties no longer works"),
+                (false, Some(false)) if !store.revocations.contains_key(user) => {
+                    warn!("{user} has both a generated and a SCRAM password; replace them with: ottla users password {user}");
+                }
+                _ => {}
+            }
+        }
     }
 
     /// Logs warnings about likely security misconfigurations after startup.

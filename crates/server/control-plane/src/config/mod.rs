@@ -57,6 +57,7 @@ use ottla_controller::topic_policy::{self, TopicPolicy};
 use ottla_log::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, variables};
 use ottla_log::storage::config::LogConfig;
 use ottla_security::acl::Authorizer;
+use ottla_security::internal::INITIAL_USERS_FILE;
 use ottla_security::settings::Settings;
 use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::common::{config_providers, suggest};
@@ -653,7 +654,7 @@ fn is_non_secret_extension(name: &str) -> bool {
 /// Returns whether a config is known, or belongs to a plug-in that is rejected elsewhere.
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
-    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE].contains(&name)
+    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE, INITIAL_USERS_FILE].contains(&name)
         || metrics::is_known(name)
         || schema_validation::is_known(name)
         || backup::CONFIG_NAMES.contains(&name)

@@ -16,6 +16,7 @@ use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::schema::ConfigSchema;
 use ottla_log::raft::control::data_batch;
 use ottla_log::raft::log::{RaftLog, RaftLogError};
+use ottla_security::internal::UserStore;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -56,6 +57,7 @@ pub(super) struct ControllerParameters {
     /// Whether the file system of the metadata log ignores case.
     pub(super) ignores_case: bool,
     pub(super) topic_policy: Arc<TopicPolicy>,
+    pub(super) user_store: Option<Arc<UserStore>>,
     /// The bootstrap records for a new cluster.
     pub(super) bootstrap: Vec<VersionedRecord>,
     pub(super) registration: ControllerRegistrationRequest,
@@ -92,6 +94,7 @@ impl ControllerParameters {
         controller.set_kraft_version(leadership.kraft_version);
         controller.set_ignores_case(self.ignores_case);
         controller.set_topic_policy(Arc::clone(&self.topic_policy));
+        controller.set_user_store(self.user_store.clone());
         controller.load_snapshot(image, log.end_offset());
         if in_transaction {
             controller.resume_transaction();
@@ -105,6 +108,8 @@ impl ControllerParameters {
         let decision = Decision::from_restored_configs(&active.controller, &reconciled);
         active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append_in_batches(reconciled, MAX_CONFIGS_PER_SPLIT_BATCH, usize::MAX, log)?;
+        active.append(active.controller.user_revocation_records(), usize::MAX, log)?;
+        active.append(active.controller.user_import_records(), usize::MAX, log)?;
         // An old metadata.version rejects controller registrations, which is harmless.
         active.execute(&self.registration.clone().into(), &mut unlimited, usize::MAX, log)?;
         let elections = active.controller.missed_election_records();

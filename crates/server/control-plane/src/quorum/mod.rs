@@ -68,6 +68,7 @@ pub use self::snapshot_files::SnapshotFileError;
 pub use self::stored_state::StoredMetadata;
 use ottla_client::nodes::NodeConnections;
 use ottla_controller::topic_policy::TopicPolicy;
+use ottla_security::internal::UserStore;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
@@ -293,6 +294,11 @@ impl Quorum {
         self.parts.controller.topic_policy = policy;
     }
 
+    #[doc(hidden)]
+    pub fn set_user_store(&mut self, store: Option<Arc<UserStore>>) {
+        self.parts.controller.user_store = store;
+    }
+
     /// Loads the metadata log and recovers it.
     pub fn open(options: QuorumOptions) -> Result<Quorum, QuorumError> {
         let log_dirs = [options.metadata_log_dir.clone()];
@@ -398,6 +404,7 @@ impl Quorum {
                     },
                     ignores_case: ottla_log::internal::ignores_case(dir),
                     topic_policy: Arc::default(),
+                    user_store: None,
                     bootstrap,
                     registration,
                 },

@@ -182,6 +182,10 @@ impl<'a> Login<'a> {
                 (Err(_), Some(refusal)) => return Err(self.refuse(&SaslFraming::Bare, refusal.clone())),
                 (read, _) => read?,
             };
+            if self.mechanism == "PLAIN" {
+                // Checking a password against a SCRAM credential costs more than a TLS handshake.
+                self.gate.yield_before_handshake().await;
+            }
             let now_ms = node.clock.now_ms();
             let step = exchange.step(&message, &node.authentication.users(node.image()), now_ms);
             match self.require_same_identity(step) {

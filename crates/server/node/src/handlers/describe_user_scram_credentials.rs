@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::ScramImage;
+use ottla_security::internal::INITIAL_USERS_FILE;
 use ottla_server_common::request_context::RequestContext;
+use ottla_wire::internal::user_store;
+use ottla_wire::protocol::codec::TaggedField;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult};
 use ottla_wire::protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
@@ -17,14 +20,20 @@ pub(crate) async fn handle(
     _ctx: &RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    describe(&node.image().scram, &request)
+    let mut response = describe(&node.image().scram, &request);
+    if node.config().settings().text(INITIAL_USERS_FILE).is_some() {
+        response.unknown_tagged_fields.push(TaggedField { tag: user_store::TAG, data: Default::default() });
+    }
+    response
 }
 
 fn describe(scram: &ScramImage, request: &DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse {
     // Count each user's occurrences in the request, to detect duplicates.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     match request.users.as_deref() {
-        None | Some([]) => users.extend(scram.credentials.keys().map(|(_, user)| (user.as_str(), 1))),
+        None | Some([]) => {
+            users.extend(scram.credentials.keys().filter(|(_, user)| !user_store::is_marker(user)).map(|(_, user)| (user.as_str(), 1)))
+        }
         Some(named) => named.iter().for_each(|user| *users.entry(&user.name).or_default() += 1),
     }
     let results = users.into_iter().map(|(user, count)| {

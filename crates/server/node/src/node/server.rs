@@ -33,6 +33,7 @@ use ottla_log::metadata::image::{MetadataImage, ScramImage};
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::log_dirs::LogDirs;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_security::internal::UserStore;
 use ottla_server_common::request_context::ListenerKind;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_tiering::incarnation_at;
@@ -93,6 +94,7 @@ impl Server {
     ) -> Result<Result<Server, T>, StartError> {
         check_config(&config)?;
         let tiering = tiering_config(&config)?;
+        let user_store = UserStore::load(&config.settings()).map_err(|error| StartError::Config(error.0))?.map(Arc::new);
         // Serve probes first: startup can take minutes, and a failed probe would get the node
         // restarted.
         let observed = MetricsSources::new(&config).map_err(StartError::Config)?;
@@ -114,6 +116,7 @@ impl Server {
         let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
         let mut quorum = Quorum::open_with_log_dirs(quorum, &config.log_dirs)?;
         quorum.set_topic_policy(Arc::clone(&config.topic_policy));
+        quorum.set_user_store(user_store.clone());
         let image = quorum.image();
         config.topic_policy.warn_of_unmatched_patterns(image);
         before_ports(&config, image).map_err(StartError::Config)?;
@@ -202,6 +205,9 @@ impl Server {
             }
         }
         server.node.authentication.advise(&config, &server.node.image());
+        if let Some(store) = &user_store {
+            server.node.authentication.report_generated_passwords(store, server.node.image());
+        }
         Ok(Ok(server))
     }
 

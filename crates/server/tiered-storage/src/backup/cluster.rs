@@ -10,6 +10,7 @@ use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::snapshot;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
+use ottla_wire::internal::user_store::{is_marker, marker_name};
 use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
@@ -61,9 +62,19 @@ impl MetadataBackup {
     /// Builds a backup of `image`, without secrets unless `store` is encrypted.
     pub fn from_image(store: &Store, image: &MetadataImage, is_secret: fn(&ConfigRecord) -> bool, time_ms: i64) -> Result<MetadataBackup> {
         let (mut records, mut withheld) = (Vec::new(), BTreeSet::new());
+        let markers_in_use: BTreeSet<String> = image.scram.credentials.values().map(|it| marker_name(&it.salt)).collect();
         for record in snapshot::records(image) {
             let secret = match &record.record {
                 _ if store.is_encrypted() => None,
+                // A restored cluster imports unchanged generated passwords again. The other markers
+                // are kept, so that changed passwords stay invalid.
+                MetadataRecord::UserScramCredential(user)
+                    if markers_in_use.contains(&user.name)
+                        || image.scram.credentials.contains_key(&(user.mechanism, marker_name(&user.salt))) =>
+                {
+                    continue;
+                }
+                MetadataRecord::UserScramCredential(user) if is_marker(&user.name) => None,
                 MetadataRecord::UserScramCredential(user) => Some(format!("the password of the user {}", user.name)),
                 MetadataRecord::DelegationToken(token) => Some(format!("the delegation tokens of {}", token.owner)),
                 MetadataRecord::Config(config) if is_secret(config) => Some(format!("the dynamic config {}", config.name)),

@@ -370,8 +370,8 @@ async fn alter_credentials(
         check_deletions(user, &alterations, admin).await?;
         return Ok(Some((details, configs.into())));
     }
-    // Brokers accept only one credential change per user per request.
-    let at_once = if session.compat() { alterations.len() } else { 1 };
+    // Brokers accept only one credential change per user per request, except under `--secure`.
+    let at_once = if session.compat() || (alterations.len() > 1 && admin.has_single_user_store().await?) { alterations.len() } else { 1 };
     for alterations in alterations.chunks(at_once.max(1)) {
         let alterations = BTreeMap::from([(user.clone(), alterations.to_vec())]);
         let altering = admin.alter_user_scram_credentials(&alterations);

@@ -37,6 +37,7 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
     ("cluster", &["leaders-only", "continuous", "heal-after", "even-after"]),
     ("", &["connect-to", "to-connect-to"]),
     ("cluster", &["topic", "name"]),
+    ("profile", &["connect-url", "sql-url", "use"]),
     ("sql", &["keep-case"]),
 ];
 

@@ -137,6 +137,7 @@ fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         (_, "count" | "seed" | "generate-key" | "key-field" | "header-line") if program.contains("produce") => Kind::Free,
         ("get-offsets", "time") => Kind::OffsetSpecs,
         ("metadata-shell", "command") => Kind::Words(&["cat", "find", "ls", "tree"]),
+        ("profile", "connect-url" | "sql-url") => Kind::Free,
         ("profile", "name") => Kind::Profiles,
         ("profile", "password-command" | "token-command") => Kind::Files,
         ("producer-perf-test", "record-key-range" | "random-seed") => Kind::Free,

@@ -139,7 +139,9 @@ fn translate_rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
 
 /// Returns an error if the rule would have no effect on one of its resources.
 fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
-    if let Some(name) = sentence.values("topic").into_iter().find(|name| *name != "*" && topic_name::validate(name).is_err()) {
+    // The registry authorizes a subject such as `common/money.proto` as a topic of that name.
+    let is_valid = |name: &str| name == "*" || topic_name::validate(&name.replace('/', "_")).is_ok();
+    if let Some(name) = sentence.values("topic").into_iter().find(|name| !is_valid(name)) {
         return Err(Usage(format!(
             "'{name}' is not a valid topic name; repeat 'topic NAME' for each topic, or use a prefix with --prefixed"
         )));

@@ -10,13 +10,13 @@ use subtle::ConstantTimeEq;
 use crate::sasl::users::ScramUser;
 
 /// The SCRAM keys derived from a password and a salt. Derivation is slow by design.
-pub(super) struct Keys {
+pub(in crate::sasl) struct Keys {
     client_key: hmac::Tag,
-    pub(super) user: ScramUser,
+    pub(in crate::sasl) user: ScramUser,
 }
 
 impl Keys {
-    pub(super) fn derive(mechanism: Mechanism, password: &str, salt: Bytes, iterations: i32) -> Keys {
+    pub(in crate::sasl) fn derive(mechanism: Mechanism, password: &str, salt: Bytes, iterations: i32) -> Keys {
         let (hmac, pbkdf2) = algorithms(mechanism);
         let mut salted = vec![0; hmac.digest_algorithm().output_len()];
         let rounds = NonZeroU32::new(iterations.unsigned_abs()).unwrap_or(NonZeroU32::MIN);
@@ -39,6 +39,12 @@ pub(super) fn is_valid_proof(mechanism: Mechanism, stored_key: &[u8], auth_messa
 
 pub(super) fn sign(mechanism: Mechanism, key: &[u8], text: &str) -> hmac::Tag {
     hmac::sign(&hmac::Key::new(algorithms(mechanism).0, key), text.as_bytes())
+}
+
+/// Returns a keyed hash of `text` in the format of a random salt.
+pub(in crate::sasl) fn derive_salt(mechanism: Mechanism, key: &[u8], text: &str) -> Bytes {
+    let hash = sign(mechanism, key, text);
+    hash.as_ref().iter().take(26).filter_map(|byte| char::from_digit(u32::from(byte % 32), 32)).collect::<String>().into()
 }
 
 fn algorithms(mechanism: Mechanism) -> (hmac::Algorithm, pbkdf2::Algorithm) {

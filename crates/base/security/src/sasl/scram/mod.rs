@@ -2,6 +2,6 @@
 //! without sending it. As in Kafka, there is no channel binding and no normalization of text.
 
 pub(super) mod client;
-mod keys;
+pub(super) mod keys;
 mod messages;
 pub(super) mod server;

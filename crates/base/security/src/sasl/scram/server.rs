@@ -16,7 +16,7 @@ use bytes::Bytes;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::internal::sync::Mutex;
 
-use super::keys::{Keys, is_valid_proof, sign};
+use super::keys::{Keys, derive_salt, is_valid_proof, sign};
 use super::messages::{ClientFinal, ClientFirst};
 use crate::delegation_token::TokenKey;
 use crate::os_random;
@@ -117,8 +117,7 @@ impl ScramServer {
 
     /// Returns a realistic fake salt for a token or unknown user, stable until restart.
     fn fake_salt(&self, first: &ClientFirst) -> Result<Bytes, String> {
-        let hash = sign(self.mechanism, SALT_KEY.as_ref()?, &format!("{},{}", first.is_token, first.user));
-        Ok(hash.as_ref().iter().take(26).filter_map(|byte| char::from_digit(u32::from(byte % 32), 32)).collect::<String>().into())
+        Ok(derive_salt(self.mechanism, SALT_KEY.as_ref()?, &format!("{},{}", first.is_token, first.user)))
     }
 
     fn refusal(&self, reason: impl Into<String>) -> Refusal {

@@ -22,7 +22,7 @@ const SEPARATOR: &str = "\0";
 /// The settings, as the text of a properties file.
 static SETTINGS: OnceLock<String> = OnceLock::new();
 
-/// Publishes the ready registry's connection settings. Nodes connect as the administrator.
+/// Publishes the ready registry's connection settings.
 pub(super) fn publish_settings(url: String, security: Option<&Security>) {
     let mut settings = BTreeMap::from([(REGISTRY_URL.to_owned(), url)]);
     if let Some(Security { client, user, password, .. }) = security {

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail};
 use ottla_control_plane::config::endpoint;
 use ottla_control_plane::config::endpoint::is_wildcard;
+use ottla_security::acl::SUPER_USERS;
 use ottla_security::certificates::{Directory, Request};
+use ottla_security::internal::{INITIAL_USERS_FILE, NODE_USER, escape_property};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::properties;
 use tempfile::TempDir;
@@ -52,6 +54,13 @@ impl SecureSetup {
         for (key, value) in properties::parse(&node_security(options, &directory))?.into_iter().chain([inter_broker]) {
             node.entry(key).or_insert(value);
         }
+        // The services log in as the node, also if `super.users` is overridden.
+        let principal = format!("User:{NODE_USER}");
+        if let Some(users) =
+            node.get_mut(SUPER_USERS).filter(|users| !options.services.is_empty() && users.split(';').all(|user| user.trim() != principal))
+        {
+            *users = format!("{users};{principal}");
+        }
         Ok(SecureSetup { directory, _temporary: temporary })
     }
 
@@ -76,7 +85,8 @@ impl SecureSetup {
 pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
     const LIST: &str = "ssl.crl.location";
     let stores = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
-    let text = directory.node_security();
+    let logins = escape_property(&directory.server_folder().join("logins.properties").to_string_lossy());
+    let text = format!("{}{INITIAL_USERS_FILE}={logins}\n", directory.node_security());
     if options.overrides(LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
         return text;
     }

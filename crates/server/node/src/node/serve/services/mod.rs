@@ -9,11 +9,11 @@ mod supervisor;
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use ottla_security::acl::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, SUPER_USERS};
 use ottla_security::certificates::{ADMIN, Directory};
-use ottla_security::jaas;
-use ottla_security::secret::Secret;
+use ottla_security::internal::NODE_USER;
+use ottla_service::cluster_users::with_user_credentials;
 use ottla_service::colocated::{Security, ServiceContext};
 use ottla_service::loggers::LogFormat;
 use tokio::runtime::{Builder, Handle};
@@ -85,6 +85,16 @@ impl RunningServices {
                 own_registry::publish_settings(url, security.as_ref());
             }
         }
+        if let Some(directory) = host.certificates {
+            // Clients reach a service that listens on all addresses under the broker's name.
+            let broker = host.bootstrap_servers.split(',').next().and_then(|address| address.rsplit_once(':'));
+            let advertised = format!("://{}:", broker.map_or("localhost", |(name, _)| name));
+            for url in shared.siblings.values_mut() {
+                *url = url.replace("://0.0.0.0:", &advertised).replace("://[::]:", &advertised);
+            }
+            shared.siblings.retain(|_, url| url.starts_with("https://"));
+            directory.set_services(shared.siblings)?;
+        }
         Ok(())
     }
 
@@ -115,17 +125,22 @@ impl RunningServices {
     }
 }
 
-/// Returns a service's security settings: the node's certificate and the administrator's identity.
+/// Returns a service's security settings: the node's certificate and identity.
 fn security(directory: &Directory, node: &BTreeMap<String, String>) -> anyhow::Result<Security> {
     let file = directory.user_folder(ADMIN).join("client.properties");
     let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
-    let client = properties::read(&bytes)?.properties;
-    let login = client.get("sasl.jaas.config").and_then(|text| jaas::parse_property(text).ok());
-    let Some(password) = login.as_ref().and_then(|login| login.text("password")) else { bail!("{} has no password", file.display()) };
+    let mut client = properties::read(&bytes)?.properties;
+    client.retain(|key, _| !key.starts_with("ottla."));
+    // An overridden list of PLAIN users may have only the administrator.
+    let lists =
+        |user: &str| node.iter().any(|(key, list)| key.ends_with(".plain.sasl.jaas.config") && list.contains(&format!("user_{user}")));
+    let user = if lists(ADMIN) && !lists(NODE_USER) { ADMIN } else { NODE_USER };
+    let password = directory.password(user).with_context(|| format!("{user} has no password"))?.clone();
+    let client = with_user_credentials(&client, user, &password, "PLAIN");
     let mut tls = properties::parse(&directory.node_security())?;
     let rule = |key: &str| Some((key.to_owned(), node.get(key).or(tls.get(key))?.clone()));
     let mut rules = BTreeMap::new();
     rules.extend([SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND].into_iter().filter_map(rule));
     tls.retain(|key, _| key.starts_with("ssl.keystore.") || key.starts_with("ssl.truststore."));
-    Ok(Security { client, tls, rules, user: ADMIN.to_owned(), password: Secret::new(password) })
+    Ok(Security { client, tls, rules, user: user.to_owned(), password })
 }

@@ -1,0 +1,102 @@
+//! The single user store of `ottla serve --secure`: the SCRAM credentials in the metadata, against
+//! which PLAIN checks passwords too. The controller imports the certificate directory's passwords.
+//!
+//! Invariant: once a generated password is imported, its JAAS entry is ignored. A marker in the
+//! metadata records that, so no restart or outdated file brings back a changed password.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::Bytes;
+use ottla_wire::common::properties;
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::internal::{Collect, user_store};
+use subtle::ConstantTimeEq;
+
+use super::scram::keys::{Keys, derive_salt};
+use super::users::{ScramUser, Users};
+use crate::acl::SUPER_USERS;
+use crate::secret::Secret;
+use crate::settings::{SettingError, Settings};
+use crate::{jaas, text_file};
+
+/// The broker config that enables the store. It names a generated `logins.properties`.
+pub const INITIAL_USERS_FILE: &str = "sasl.initial.users.file";
+/// The super user of nodes and co-located services. Its password stays in the file.
+pub const NODE_USER: &str = "ottla-node";
+/// Precedes a user's name in `logins.properties`. The value identifies the latest revocation.
+pub(crate) const REVOKED_PREFIX: &str = "revoked.";
+
+/// The content of a generated `logins.properties`.
+#[derive(Debug)]
+pub struct UserStore {
+    pub(super) node_password: Secret,
+    pub passwords: BTreeMap<String, Secret>,
+    pub revocations: BTreeMap<String, Secret>,
+    /// The super users other than [`NODE_USER`].
+    pub administrators: Vec<String>,
+    /// The stored key and password fingerprint of each user's last login, to skip the slow hash.
+    verified: Mutex<BTreeMap<String, (Bytes, Bytes)>>,
+}
+
+impl UserStore {
+    /// The mechanism of imported passwords and of markers.
+    pub const MECHANISM: Mechanism = Mechanism::ScramSha512;
+
+    /// Returns `None` if [`INITIAL_USERS_FILE`] is not set.
+    pub fn load(settings: &Settings) -> Result<Option<UserStore>, SettingError> {
+        let Some(path) = settings.text(INITIAL_USERS_FILE) else { return Ok(None) };
+        let text = text_file::read(Path::new(path)).map_err(|problem| settings.error(INITIAL_USERS_FILE, problem))?;
+        let invalid = || settings.error(INITIAL_USERS_FILE, format!("{path} is not a logins.properties from 'ottla certificates'"));
+        let file = properties::parse(&text).map_err(|_| invalid())?;
+        let module = file.get("plain").and_then(|text| jaas::parse_property(text).ok()).ok_or_else(invalid)?;
+        let mut passwords = module.below("user_").map(|(user, password)| (user.to_owned(), Secret::new(password))).collect_map();
+        let revocations = file.iter().filter_map(|(key, id)| Some((key.strip_prefix(REVOKED_PREFIX)?.to_owned(), Secret::new(id))));
+        let super_users = settings.raw(SUPER_USERS).unwrap_or_default().split(';').filter_map(|name| name.trim().strip_prefix("User:"));
+        Ok(Some(UserStore {
+            node_password: passwords.remove(NODE_USER).ok_or_else(invalid)?,
+            passwords,
+            revocations: revocations.collect_map(),
+            administrators: super_users.filter(|name| *name != NODE_USER).map(str::to_owned).collect(),
+            verified: Mutex::default(),
+        }))
+    }
+
+    /// Identifies a user's password or revocation without revealing it.
+    pub fn fingerprint(&self, user: &str, secret: &str) -> Bytes {
+        derive_salt(Self::MECHANISM, self.node_password.expose().as_bytes(), &format!("{user}\0{secret}"))
+    }
+
+    /// Returns the credential to import for a generated password. Its salt is the fingerprint.
+    pub fn credential(&self, user: &str, password: &str) -> ScramUser {
+        Keys::derive(Self::MECHANISM, password, self.fingerprint(user, password), Self::MECHANISM.min_iterations()).user
+    }
+
+    pub fn is_imported(&self, users: &dyn Users, user: &str, password: &str) -> bool {
+        users.scram(Self::MECHANISM, &user_store::marker_name(&self.fingerprint(user, password))).is_some()
+    }
+
+    /// Checks a password against the user's SCRAM credentials. Returns `None` if there are none.
+    pub fn verify(&self, users: &dyn Users, user: &str, password: &str) -> Option<bool> {
+        let mechanisms = [Mechanism::ScramSha512, Mechanism::ScramSha256].into_iter();
+        let mut stored: Vec<_> = mechanisms.filter_map(|mechanism| Some((mechanism, users.scram(mechanism, user)?))).collect();
+        stored.retain(|(mechanism, credential)| credential.iterations >= mechanism.min_iterations());
+        if stored.is_empty() {
+            // Hash anyway, so that timing does not reveal which users exist.
+            std::hint::black_box(self.credential(user, password));
+            return None;
+        }
+        let (fingerprint, last) = (self.fingerprint(user, password), self.verified.lock().get(user).cloned());
+        if last.is_some_and(|(key, known)| known == fingerprint && stored.iter().any(|(_, credential)| credential.stored_key == key)) {
+            return Some(true);
+        }
+        for (mechanism, ScramUser { salt, stored_key, iterations, .. }) in stored {
+            if bool::from(Keys::derive(mechanism, password, salt, iterations).user.stored_key[..].ct_eq(&stored_key[..])) {
+                self.verified.lock().insert(user.to_owned(), (stored_key, fingerprint));
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+}
