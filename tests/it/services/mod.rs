@@ -6,6 +6,7 @@ mod processes;
 mod rights;
 mod schema_validation;
 mod settings;
+mod users;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

@@ -152,6 +152,22 @@ async fn a_user_is_added_while_the_node_runs() {
 }
 
 #[tokio::test]
+async fn a_password_change_reaches_every_node_and_mechanism() {
+    let (node, list) = serve(&["--ephemeral", "--nodes", "3"]).await;
+    let both = "configs --alter --user admin --add-config SCRAM-SHA-256=[password=p],SCRAM-SHA-512=[password=p]";
+    succeeds(&list.replace("topics --list", both)).await;
+    let [.., addresses, _, old] = list.split(' ').collect::<Vec<_>>()[..] else { panic!("{list}") };
+    for (address, mechanism) in addresses.trim_matches('\'').split(',').zip(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]) {
+        let words = ["users", "-b", address, "--command-config", old];
+        test_support::wait::wait_until("the old password is rejected", || !test_support::programs::run("ottla", &words).status.success());
+        let login = format!("sasl.mechanism={mechanism}\nsasl.jaas.config=\nsasl.username=admin\nsasl.password=p");
+        std::fs::write(format!("{old}.new"), std::fs::read_to_string(old).expect("read") + &login).expect("written");
+        assert_eq!(succeeds(&format!("ottla {}.new", words.join(" "))).await, "admin\n");
+    }
+    stop(node).await;
+}
+
+#[tokio::test]
 async fn data_that_was_secured_opens_only_on_request() {
     for (nodes, elsewhere) in [(false, false), (false, true), (true, false), (true, true)] {
         let dir = tempfile::tempdir().expect("a directory");

@@ -31,14 +31,18 @@ impl Backend {
         url: Option<&str>,
         names_brokers: bool,
     ) -> anyhow::Result<Backend> {
-        let [remote, direct] = [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| options.has(flag)));
+        // The profile's server counts as auto-detected, like the local one.
+        let of_profile = ottla_cli::profile::service(session, options, "sql").ok().flatten().map(|service| service.url);
+        let is_given = |flag: &str| options.has(flag) && (flag != "profile" || of_profile.is_none());
+        let [remote, direct] = [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
         let wants_server = url.is_some() || remote.is_some();
         if let Some(flag) = direct.filter(|_| wants_server) {
             return Err(Usage(format!("--{flag} is for queries without a server; a server has its own brokers and registry")).into());
         }
-        let url = url.or(session.variable("KSQL_URL").filter(|url| !url.is_empty())).map(str::to_owned);
-        if direct.is_none() && (url.is_some() || wants_server || !names_brokers) {
-            let mut server = RemoteBackend::new(session, options, url.as_deref().unwrap_or(&format!("localhost:{DEFAULT_PORT}")))?;
+        let url = url.or(session.variable("KSQL_URL").filter(|url| !url.is_empty() && !options.has("profile"))).map(str::to_owned);
+        if direct.is_none() && (url.is_some() || wants_server || of_profile.is_some() || !names_brokers) {
+            let default_url = of_profile.unwrap_or_else(|| format!("localhost:{DEFAULT_PORT}"));
+            let mut server = RemoteBackend::new(session, options, url.as_deref().unwrap_or(&default_url))?;
             let is_named = url.is_some() || wants_server;
             if is_named || server.is_reachable().await {
                 server.found_with = (!is_named && !options.has("as-ksql")).then(|| Box::new(options.clone()));

@@ -14,8 +14,8 @@ use ottla_cli::args::Options;
 use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::output::Format;
-use ottla_cli::secret;
 use ottla_cli::session::Session;
+use ottla_cli::{profile, secret};
 use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind, Limits};
 use ottla_security::tls::ClientTls;
 use ottla_sql::Properties;
@@ -41,6 +41,8 @@ pub(crate) struct RemoteBackend {
     /// The server's base URL, without a trailing slash.
     pub(crate) url: String,
     authorization: Option<String>,
+    /// Whether this is the profile's server, to which the profile's guards apply.
+    is_of_profile: bool,
     /// The sequence number of the session's last command, which another server behind the same URL
     /// must wait for.
     sequence: Option<i64>,
@@ -52,6 +54,10 @@ impl RemoteBackend {
     pub(crate) fn new(session: &mut Session, options: &Options, url: &str) -> anyhow::Result<RemoteBackend> {
         let mut tls = options.value("config-file")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
         tls.retain(|key, _| key.starts_with("ssl."));
+        let of_profile = profile::service(session, options, "sql").ok().flatten().filter(|service| service.is_at(url));
+        if let Some(service) = of_profile.as_ref().filter(|_| tls.is_empty()) {
+            tls = service.tls()?;
+        }
         if let Some(path) = options.value("ca")? {
             tls.retain(|key, _| !key.starts_with("ssl.truststore."));
             tls.extend([("location", path), ("type", "PEM")].map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())));
@@ -67,10 +73,14 @@ impl RemoteBackend {
         let variable = |name| session.variable(name).filter(|value| !value.is_empty()).map(str::to_owned);
         let password = options.value("password-file")?.map(secret::from_file).transpose()?;
         options.require_used_with("password-file", &["user"])?;
+        let basic = |user: &str, password: &str| format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
         let authorization = match (options.value("user")?, password.or_else(|| variable("KSQL_PASSWORD"))) {
-            (Some(user), Some(password)) => Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))),
+            (Some(user), Some(password)) => Some(basic(user, &password)),
             (Some(_), None) => return Err(Usage::new("--user needs a password").into()),
-            (None, _) => variable("KSQL_TOKEN").map(|token| format!("Bearer {token}")),
+            (None, _) => match (variable("KSQL_TOKEN"), &of_profile) {
+                (None, Some(service)) => service.login()?.map(|(user, password)| basic(&user, &password)),
+                (token, _) => token.map(|token| format!("Bearer {token}")),
+            },
         };
         let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose()?.map(Arc::new);
         let (limit, usual) = (session.wait_limit(), Limits::default());
@@ -79,7 +89,14 @@ impl RemoteBackend {
             response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),
             response_bytes: MAX_LINE_BYTES,
         };
-        Ok(RemoteBackend { http: HttpClient::new(tls, limits), url, authorization, sequence: None, found_with: None })
+        Ok(RemoteBackend {
+            http: HttpClient::new(tls, limits),
+            url,
+            authorization,
+            is_of_profile: of_profile.is_some(),
+            sequence: None,
+            found_with: None,
+        })
     }
 
     fn request(&self, path: &str, body: Option<Value>) -> Result<Request<Bytes>, Failure> {
@@ -180,6 +197,16 @@ impl RemoteBackend {
         let is_print = begins_with(statement, &["PRINT"]);
         if is_print || begins_with(statement, &["SELECT"]) {
             return self.query(screen, statement, properties, is_print).await;
+        }
+        if self.is_of_profile
+            && !["SHOW", "LIST", "DESCRIBE", "EXPLAIN", "ASSERT", "WITH"].into_iter().any(|word| begins_with(statement, &[word]))
+        {
+            let info = self.send_request("/info", None, statement).await?;
+            profile::allows_service_change(
+                screen.session,
+                info["KsqlServerInfo"]["kafkaClusterId"].as_str().unwrap_or_default(),
+                "the SQL server",
+            )?;
         }
         let answer = self.send_request("/ksql", self.body(statement, properties), statement).await?;
         self.sequence = items(&answer)

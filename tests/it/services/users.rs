@@ -1,0 +1,162 @@
+//! Runs docs/security/team.md, and tests users, profiles and roles on the node that it sets up.
+
+use std::process::Command;
+use std::sync::Arc;
+
+use ottla::security::internal::http_client::{HttpClient, Limits};
+use ottla::security::tls::ClientTls;
+use test_support::ports::free_address;
+use test_support::process::Process;
+use test_support::programs;
+use test_support::wait::{eventually, wait_until};
+
+use super::basic_auth_header;
+
+const PORTS: [u16; 5] = [9092, 8081, 8083, 8088, 8080];
+
+struct Team {
+    node: Option<Process>,
+    dir: tempfile::TempDir,
+    /// The addresses that replace those with [`PORTS`].
+    addresses: [String; 5],
+    /// The page's blocks of commands.
+    steps: Vec<String>,
+}
+
+impl Team {
+    /// Runs the page until alice has been added.
+    fn start() -> Team {
+        let (dir, addresses) = (tempfile::tempdir().expect("a directory"), PORTS.map(|_| free_address().to_string()));
+        let mut page = include_str!("../../../docs/security/team.md").replace("/srv/", "");
+        for (port, address) in PORTS.iter().zip(&addresses) {
+            page = page.replace(&format!("kafka.example.com:{port}"), address);
+        }
+        let steps = page.split("```").filter_map(|block| block.strip_prefix("sh\n")).map(str::to_owned).collect();
+        let mut team = Team { node: None, dir, addresses, steps };
+        team.restart();
+        team.ok(&team.steps[1]);
+        team
+    }
+
+    fn restart(&mut self) {
+        if let Some(mut node) = self.node.take() {
+            assert_eq!(node.end(rustix::process::Signal::TERM), Some(0));
+        }
+        self.node = Some(Process::start(&mut self.shell(&format!("exec 2>>log {}", self.steps[0])), "ui ready on").0);
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let (mut command, path) = (Command::new("sh"), format!("{}:/usr/bin:/bin", programs::directory().display()));
+        command.args(["-ec", script]).current_dir(&self.dir).env_clear().env("HOME", self.dir.path()).env("PATH", path);
+        command
+    }
+
+    fn ok(&self, script: &str) -> String {
+        programs::output_of(&mut self.shell(script))
+    }
+
+    fn fails(&self, script: &str, cause: &str) {
+        let output = self.shell(script).output().expect("it runs");
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause), "{script}: {output:?}");
+    }
+
+    fn password_in(&self, file: &str) -> String {
+        self.ok(&self.steps[3].replace("alice.properties", file)).trim().to_owned()
+    }
+
+    /// Returns how many of the five ports accept the password.
+    fn open_ports(&self, user: &str, password: &str) -> usize {
+        let script = format!(
+            "(grep -v ^sasl alice.properties; printf 'sasl.%s\\n' mechanism=PLAIN username={user} password={password}) > plain
+             ottla topics --command-config plain"
+        );
+        let tls = ClientTls::new(&[("ssl.ca.pem", self.ok("cat certs/server/ca.pem"))].into_iter().collect()).expect("valid");
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let client = HttpClient::new(Some(Arc::new(tls)), Limits::default());
+        let login = serde_json::json!({"user": user, "password": password}).to_string();
+        let requests =
+            [("GET", "subjects", ""), ("GET", "connector-plugins", ""), ("GET", "info", ""), ("POST", "api/login", login.as_str())];
+        let accepted = self.addresses[1..].iter().zip(requests).filter(|(address, (method, path, body))| {
+            let request = hyper::Request::builder().method(*method).uri(format!("https://{address}/{path}"));
+            let request = request.header("authorization", basic_auth_header(&format!("{user}:{password}")));
+            let request = request.header("content-type", "application/json").body(body.to_string().into()).expect("valid");
+            runtime.block_on(client.send(request)).expect("a response").status().is_success()
+        });
+        accepted.count() + usize::from(self.shell(&script).output().expect("it runs").status.success())
+    }
+}
+
+#[test]
+fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
+    let team = Team::start();
+    assert!(team.ok(&team.steps[2]).contains("lamp"));
+    let password = team.password_in("alice.properties");
+    assert_eq!(team.open_ports("alice", &password), 5);
+    team.ok("! grep 'login by .* failed' log");
+    team.ok("ottla profile create safe --command-config alice.properties --read-only");
+    team.fails("ottla sql 'DROP STREAM orders' --profile safe", "read-only");
+    // Another URL gets neither the profile's CA nor its password.
+    team.fails(&format!("ottla connect status --url https://{} --ca certs/server/ca.pem", team.addresses[1]), "needs a login");
+    team.ok(&team.steps[4]);
+    wait_until("the old password is rejected", || team.open_ports("alice", &password) == 0);
+    assert_eq!(team.open_ports("alice", &team.password_in("alice-new.properties")), 0);
+    assert_eq!(team.ok("ottla users --profile admin; ottla acls --profile admin"), "admin\n");
+}
+
+#[test]
+fn a_generated_password_stays_invalid_after_a_change_or_removal() {
+    let mut team = Team::start();
+    team.ok("ottla certificates certs --user bob --user alice");
+    team.restart();
+    let [admin, bob, alice] = ["admin", "bob", "alice"].map(|user| team.password_in(&format!("certs/users/{user}/client.properties")));
+    // Alice has two passwords, like a user of an earlier release.
+    let second = team.password_in("alice.properties");
+    let old = [("admin", admin), ("bob", bob), ("alice", alice), ("alice", second)];
+    assert_eq!(old.each_ref().map(|(user, password)| team.open_ports(user, password)), [5; 4]);
+    team.fails("ottla users remove admin", "last super user");
+    team.fails("ottla users add ottla-node", "reserved");
+    team.fails("ottla users password admin --file missing/file", "cannot write");
+    team.ok("ottla users remove bob; kafka-configs --alter --user alice --add-config 'SCRAM-SHA-256=[password=new]'");
+    team.ok("ottla users password admin --file new.properties");
+    wait_until("the old password is rejected", || team.open_ports("admin", &old[0].1) == 0);
+    // The services still reach the broker and each other.
+    assert!(team.ok(&team.steps[2].replace("alice.properties", "new.properties")).contains("lamp"));
+    team.restart();
+    assert_eq!(old.each_ref().map(|(user, password)| team.open_ports(user, password)), [0; 4]);
+    assert_eq!(team.open_ports("alice", "new"), 5);
+
+    team.ok("ottla certificates certs --revoke admin --revoke alice");
+    team.restart();
+    assert_eq!(team.open_ports("admin", &team.password_in("new.properties")), 0);
+    assert_eq!(team.ok("ottla profile use admin; ottla users"), "admin\n");
+    let leaked = team.password_in("certs/users/admin/client.properties");
+    team.ok("rm -r certs");
+    team.restart();
+    team.ok("ottla users add alice > alice.properties");
+    assert_eq!(team.open_ports("admin", &leaked), 0);
+}
+
+#[test]
+fn the_documented_acls_suffice_for_each_task() {
+    let team = Team::start();
+    team.ok(r#"
+        for user in oncall producer analyst; do ottla users add $user > $user; ottla profile create $user --command-config $user; done
+        ottla acls allow oncall describe cluster
+        ottla acls allow producer produce topic orders
+        ottla acls allow producer write topic common/money.proto
+        ottla acls allow analyst read topic orders
+        mkdir common
+        echo 'syntax = "proto3"; message Money { int32 cents = 1; }' > common/money.proto
+        echo 'syntax = "proto3"; import "common/money.proto"; message Order { string item = 1; Money price = 2; }' > order.proto
+        echo '{"item": "lamp"}' | ottla produce orders --create --value-schema order.proto --profile producer
+        printf '%s\n' name=ARCHIVE connector.class=FileStreamSink topics=idle file=/dev/null > sink.properties
+        ottla connect create sink.properties"#);
+    assert!(team.ok("ottla sql 'SELECT item FROM orders' --profile analyst").contains("lamp"));
+    team.fails("echo x | ottla produce orders --profile analyst", "uthoriz");
+    eventually("the connector runs", || team.ok("ottla connect status").contains("RUNNING").then_some(()));
+    for command in ["connect status", "connect status ARCHIVE", "sql 'SHOW SINK CONNECTORS'", "sql 'DESCRIBE CONNECTOR ARCHIVE'"] {
+        assert!(team.ok(&format!("ottla {command} --profile oncall")).contains("RUNNING"), "{command}");
+    }
+    team.fails("ottla connect show ARCHIVE --profile oncall", "lacks DescribeConfigs");
+    team.fails("ottla users add friend --profile oncall", "uthoriz");
+}
