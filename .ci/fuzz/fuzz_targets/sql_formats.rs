@@ -35,13 +35,13 @@ fuzz_target!(|data: &[u8]| {
     }
     for part in [Part::Key, Part::Value] {
         let mut sample = Sample::new(part, |_| false);
-        sample.add(data);
-        if let Some(found) = guess("t", &sample, None).ok().filter(|_| !sample.is_empty()) {
+        sample.add(&[], data);
+        if let Some(found) = guess("t", &mut sample, None).ok().filter(|_| !sample.is_empty()) {
             let serde = Serde::new(&found.spec, part, &found.columns, None).unwrap();
             assert_eq!(serde.read("t", data).map(drop), Ok(()));
             let interest = UsedFields { has_star: true, ..UsedFields::default() };
             let mut projection = Projection::new(&found, &vec![true; found.columns.len()], &interest, |_| false);
-            if let Err(error) = projection.read(data, &mut vec![Value::Null; found.columns.len()]) {
+            if let Err(error) = projection.read(&[], data, &mut vec![Value::Null; found.columns.len()]) {
                 assert!(error.is_skippable(), "{error}");
             }
         }

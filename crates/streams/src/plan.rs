@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::context::{Cx, Flow};
 use crate::description::{Description, Register};
-use crate::record::RecordContext;
+use crate::record::{FramingHeaders, RecordContext};
 
 /// Processes a source record's raw key and value.
 pub(crate) type Reader = Box<dyn Fn(&mut Cx, Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
@@ -20,6 +20,7 @@ pub(crate) type TimeHook = Box<dyn Fn(&mut Cx, i64) -> Flow + Send + Sync>;
 pub(crate) struct Source {
     pub readers: Vec<Reader>,
     pub time: Option<TimeReader>,
+    pub framing: FramingHeaders,
 }
 
 pub(crate) struct Timer {

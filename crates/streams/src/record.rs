@@ -1,5 +1,6 @@
 //! Record metadata, and a task's output buffer.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use ottla_client::producer::partition_for_key;
@@ -21,6 +22,28 @@ pub struct RecordContext {
 
 /// `None` if empty, which avoids an allocation for most records.
 pub(crate) type Headers = Option<Arc<[RecordHeader]>>;
+
+/// For the key and the value, a header that describes its encoding: the name, and whether the
+/// header's value is put before the bytes.
+pub(crate) type FramingHeaders = [Option<(&'static str, bool)>; 2];
+
+/// Returns the key and the value with their prefixes, and the remaining headers.
+pub(crate) fn apply_framing<'a>(
+    framing: &FramingHeaders,
+    parts: [Option<&'a [u8]>; 2],
+    mut list: Arc<[RecordHeader]>,
+) -> ([Option<Cow<'a, [u8]>>; 2], Headers) {
+    let mut parts = parts.map(|part| part.map(Cow::Borrowed));
+    for (part, framing) in parts.iter_mut().zip(framing) {
+        let Some((name, is_prefix)) = *framing else { continue };
+        let Some(header) = list.iter().rfind(|header| header.key == name.as_bytes()) else { continue };
+        if let (Some(bytes), Some(prefix), true) = (part, &header.value, is_prefix) {
+            *bytes = Cow::Owned([&prefix[..], &bytes[..]].concat());
+        }
+        list = list.iter().filter(|header| header.key != name.as_bytes()).cloned().collect();
+    }
+    (parts, (!list.is_empty()).then_some(list))
+}
 
 pub(crate) fn headers(list: Vec<RecordHeader>) -> Headers {
     (!list.is_empty()).then(|| list.into())

@@ -30,7 +30,7 @@ use crate::extent::Pair;
 use crate::layout::{changelog_key, split_timestamp};
 use crate::plan::Plan;
 use crate::queue::{Queue, QueuedRecord, SourceBytes};
-use crate::record::{Headers, Output, Outputs, RecordContext, headers};
+use crate::record::{Headers, Output, Outputs, RecordContext, apply_framing, headers};
 use crate::settings::{Counters, Settings};
 use crate::{background, offset_metadata, stores};
 
@@ -272,7 +272,14 @@ impl Task {
     pub(crate) fn push_copy(&mut self, input: usize, offset: i64, timestamp: i64, (key, value): Pair<'_>, headers: Headers) {
         let input = &mut self.inputs[input];
         (input.position, input.empty_since) = (Some(offset + 1), None);
-        input.queue.push(offset, timestamp, (key, value), headers);
+        match headers {
+            None => input.queue.push(offset, timestamp, (key, value), None),
+            Some(list) => {
+                let framing = &self.plan.entries[self.subtopology].sources[input.source].framing;
+                let ([key, value], headers) = apply_framing(framing, [key, value], list);
+                input.queue.push(offset, timestamp, (key.as_deref(), value.as_deref()), headers);
+            }
+        }
     }
 
     /// Like `push`, for a task that processes all partitions, one record at a time.

@@ -9,7 +9,7 @@ use crate::codec::Data;
 use crate::error::BoxError;
 use crate::format::{Format, KeyWindowing, Windowed};
 use crate::partitioner::{AnyPartitioner, Partitioner};
-use crate::record::RecordContext;
+use crate::record::{FramingHeaders, RecordContext};
 use crate::time::millis;
 
 /// A timestamp extractor. Returns `None` if it needs the key and the key is null.
@@ -29,6 +29,7 @@ pub struct Topic<K, V> {
     pub(crate) shape: KeyWindowing,
     pub(crate) extractor: Option<Extractor<K, V>>,
     pub(crate) preview: Option<RawTimestampExtractor>,
+    pub(crate) framing: FramingHeaders,
     pub(crate) partitioner: Option<AnyPartitioner>,
     /// The name is a regular expression.
     pub(crate) is_pattern: bool,
@@ -42,7 +43,17 @@ impl<K: Data, V: Data> Topic<K, V> {
 
     const fn shaped(name: &'static str, shape: KeyWindowing) -> Topic<K, V> {
         let name = Cow::Borrowed(name);
-        Topic { name, key: None, value: None, shape, extractor: None, preview: None, partitioner: None, is_pattern: false }
+        Topic {
+            name,
+            key: None,
+            value: None,
+            shape,
+            extractor: None,
+            preview: None,
+            framing: [None; 2],
+            partitioner: None,
+            is_pattern: false,
+        }
     }
 
     /// Like [`new`](Self::new), for a name that is known only at run time.
@@ -93,6 +104,12 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { preview: Some(Arc::new(time)), ..self }
     }
 
+    /// Removes these headers from the records that are read, so that results do not inherit them.
+    #[doc(hidden)]
+    pub fn framing_headers(self, framing: FramingHeaders) -> Topic<K, V> {
+        Topic { framing, ..self }
+    }
+
     /// The topic's name.
     pub fn name(&self) -> &str {
         &self.name
@@ -126,6 +143,7 @@ impl<K, V> Clone for Topic<K, V> {
             shape: self.shape,
             extractor: self.extractor.clone(),
             preview: self.preview.clone(),
+            framing: self.framing,
             partitioner: self.partitioner.clone(),
             is_pattern: self.is_pattern,
         }

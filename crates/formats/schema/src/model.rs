@@ -158,6 +158,9 @@ pub struct CodecOptions {
     pub bare_values: bool,
     /// Decode byte values the same way in all formats: [`BYTES_MARK`] followed by Latin-1 text.
     pub marks_bytes: bool,
+    /// Adapts plain JSON to SQL's types: bytes are Base64, an Avro union of several types is always
+    /// tagged, and Protobuf's `Duration`, `FieldMask` and `Any` show their own fields.
+    pub for_sql: bool,
     /// The full name of the Protobuf message to use if no indexes are given. Defaults to the first.
     pub message: Option<String>,
     /// Keep Protobuf field names as declared instead of converting them to camel case.

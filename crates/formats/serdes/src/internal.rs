@@ -5,7 +5,7 @@ pub use crate::cache::Cache;
 pub use crate::config::{
     RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_auth_property, is_credential, is_registry_property, registry_properties,
 };
-pub use crate::decoder::{Decoded, Decoder, unknown_fields_notice};
+pub use crate::decoder::{Decoded, Decoder, Reader as RecordReader, unknown_fields_notice};
 pub use crate::encoder::Encoder;
 pub use crate::entities::{CompatibilityResult, Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Version};
 pub use crate::error::BoxedFuture;

@@ -102,7 +102,7 @@ impl<'a> Framed<'a> {
     }
 
     /// Returns whether the id is plausible: ids start at 1 or 100,001, and GUIDs go in headers.
-    pub(crate) fn has_plausible_id(&self) -> bool {
+    pub fn has_plausible_id(&self) -> bool {
         self.apart.is_some() || matches!(self.id, SchemaId::Id(1..0x10_0000))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_schema::SchemaType;
-use ottla_sql_language::{Column, Name, SqlError, SqlResult, SqlType};
+use ottla_sql_language::{SqlError, SqlResult, SqlType};
 use ottla_wire::internal::java;
 
 /// [`FormatSpec`](super::FormatSpec) property names, as used in ksqlDB's query plans.
@@ -180,19 +180,11 @@ pub struct FormatSpec {
     /// For stores and internal topics, which must round-trip: DELIMITED then distinguishes an empty
     /// string from NULL.
     pub is_internal: bool,
-    /// Maps inferred columns that had to be renamed to their field names in the registered schema.
-    pub renamed: BTreeMap<Name, Name>,
 }
 
 impl FormatSpec {
     pub fn new(format: Format) -> FormatSpec {
-        FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false, is_internal: false, renamed: BTreeMap::new() }
-    }
-
-    /// Returns the columns renamed to their serialized field names.
-    pub(crate) fn as_written(&self, columns: &[Column]) -> Vec<Column> {
-        let written = |column: &Column| Column { name: self.renamed.get(&column.name).unwrap_or(&column.name).clone(), ..column.clone() };
-        columns.iter().map(written).collect()
+        FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false, is_internal: false }
     }
 
     #[must_use]

@@ -8,14 +8,12 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_language::{Column, Entries, Row, Value};
 use ottla_wire::internal::java::hash::{bucket, capacity};
-use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::error::RecordError;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Input<'a> {
     pub(crate) topic: &'a str,
-    pub(crate) headers: &'a [RecordHeader],
     pub(crate) bytes: &'a [u8],
     /// Which columns the caller uses. Empty means all.
     pub(crate) used: &'a [bool],

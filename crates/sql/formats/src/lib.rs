@@ -8,10 +8,12 @@
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
 mod decimals;
+mod declared;
 mod delimited;
 mod error;
 mod format;
 mod guess;
+mod inferred_type;
 mod json;
 mod kafka;
 mod layout;
@@ -27,9 +29,8 @@ pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
 
 pub use self::error::{ErrorCause, RecordError, RegistryError};
 pub use self::format::{Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property};
-pub use self::guess::{
-    InferredType, Member, OmittedFieldFinder, Projection, Sample, SchemaDrift, SchemaGuess, StringContent, UsedFields, guess, is_blank,
-};
+pub use self::guess::{Projection, Sample, SchemaDrift, SchemaGuess, UsedFields, guess, is_blank};
+pub use self::inferred_type::{InferredType, Member, StringContent};
 pub use self::json::{RowBuffer, Transcoder};
 pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSchema, subject};
 pub use self::schemas::{InferredColumns, infer, schema_of};

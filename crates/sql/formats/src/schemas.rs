@@ -112,7 +112,7 @@ fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
     SqlError::new(opening + "- The schema is registered on a different instance of the Schema Registry")
 }
 
-pub(crate) fn columns_of(stored: &StoredSchema, part: Part, spec: &FormatSpec, keeps_case: bool) -> SqlResult<Vec<Column>> {
+fn columns_of(stored: &StoredSchema, part: Part, spec: &FormatSpec, keeps_case: bool) -> SqlResult<Vec<Column>> {
     let physical =
         SchemaCodec::from_message_name(stored, message_name(spec), options_of(spec)).map_err(|error| SqlError::new(error.message))?;
     let schema = physical.schema().ok_or_else(|| SqlError::new("the schema allows values of every type"))?;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ottla_serdes::internal::Part;
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
-use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::delimited::Delimited;
 use crate::error::RecordError;
@@ -91,13 +90,8 @@ impl Serde {
 
     /// Deserializes non-null bytes. Returns `None` for NONE, and for KAFKA with no column.
     pub fn read(&self, topic: &str, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
-        self.read_with_headers(topic, &[], bytes)
-    }
-
-    /// Like [`Serde::read`], but also looks for the schema id in the record headers.
-    pub fn read_with_headers(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Result<Option<Row>, RecordError> {
         let Some(layout) = &self.layout else { return Ok(None) };
-        let row = layout.read(Input { topic, headers, bytes, used: &self.used });
+        let row = layout.read(Input { topic, bytes, used: &self.used });
         row.map(Some).map_err(|error| error.after(format_args!("Failed to deserialize {} from topic: {topic}. ", self.part.name())))
     }
 

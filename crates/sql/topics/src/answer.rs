@@ -12,7 +12,7 @@ use crate::inferred::InferredTopic;
 use crate::mentions::ColumnUsage;
 use crate::naming::resolve_tables;
 use crate::run::QueryContext;
-use crate::table::Table;
+use crate::table::{Table, add_aliases};
 use crate::worker::Event;
 
 /// Returns false if unreadable records were skipped.
@@ -72,6 +72,9 @@ fn plan_with_resampling(
             Ok(planned) => return Ok(planned),
             Err(refusal) => refusal,
         };
+        if add_aliases(tables, interest, run)? {
+            continue;
+        }
         for table in tables.iter_mut().filter(|_| lacks_name) {
             if table.search(interest, run)? {
                 continue 'guess;

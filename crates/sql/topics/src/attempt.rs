@@ -6,12 +6,11 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use anyhow::bail;
-use ottla_sql_formats::{OmittedFieldFinder, UsedFields};
+use ottla_sql_formats::UsedFields;
 use ottla_sql_language::Row;
 use ottla_sql_standard::{Entry, Host, PlannedQuery, Scan, TableColumn};
 
 use crate::cluster::{OffsetRanges, count_offsets};
-use crate::coverage::Coverage;
 use crate::decoder::{DecodeOutcome, Decoder};
 use crate::inferred::SMALL_TOPIC_RECORDS;
 use crate::layout::Layout;
@@ -20,11 +19,10 @@ use crate::reading::MergeReader;
 use crate::run::QueryContext;
 use crate::table::{SamplingStop, Table};
 
-/// Limits on checking unread records against the inferred schema, which delays the first row.
+/// A scan of up to this many records holds its rows until it has seen all types.
 const MAX_CHECKED_RECORDS: u64 = 1_000_000;
-const MAX_CHECKED_BYTES: usize = 256 << 20;
 
-/// Signals a restart, because the inferred columns changed or need verifying.
+/// Signals a restart, because the inferred columns changed.
 #[derive(Debug)]
 pub(crate) struct RestartQuery;
 
@@ -39,6 +37,8 @@ impl std::error::Error for RestartQuery {}
 struct Task {
     scan: Scan,
     spans: OffsetRanges,
+    /// The number of offsets in `spans`.
+    size: u64,
     columns: Vec<TableColumn>,
     is_done: bool,
 }
@@ -52,10 +52,7 @@ impl Task {
 
 struct TableState {
     layout: Layout,
-    omissions: OmittedFieldFinder,
-    /// Detects JSON fields missing from the schema. Set only if they would be in the result.
-    coverage: Option<Coverage>,
-    has_warned_of_member: bool,
+    has_warned_of_loss: bool,
 }
 
 struct ActiveScan<'a> {
@@ -64,7 +61,6 @@ struct ActiveScan<'a> {
     reading: MergeReader<'a>,
     decoder: Decoder,
     times: RangeInclusive<i64>,
-    has_guessed_schemas: bool,
     /// Whether the reader is positioned at the record last passed to the engine.
     has_record: bool,
 }
@@ -89,13 +85,7 @@ impl<'a> Attempt<'a> {
         interest: &UsedFields,
         checks_ahead: &'a mut bool,
     ) -> anyhow::Result<Attempt<'a>> {
-        let shows_whole = planned.has_star || planned.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
-        let watch = |table: &Table| TableState {
-            layout: table.layout(),
-            omissions: OmittedFieldFinder::default(),
-            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::from_registry_formats(&offer.source)),
-            has_warned_of_member: false,
-        };
+        let watch = |table: &Table| TableState { layout: table.layout(), has_warned_of_loss: false };
         let mut attempt = Attempt {
             run,
             watches: tables.iter().map(watch).collect(),
@@ -117,15 +107,14 @@ impl<'a> Attempt<'a> {
         }
         let (spans, all) = (self.tables[scan.table].spans_of(scan, self.run)?, self.watches[scan.table].layout.to_engine_table().columns);
         let columns = scan.columns.iter().map(|place| all[*place].clone()).collect();
-        self.tasks.push(Task { scan: scan.clone(), spans, columns, is_done: false });
+        self.tasks.push(Task { scan: scan.clone(), size: count_offsets(&spans), spans, columns, is_done: false });
         Ok(self.tasks.len() - 1)
     }
 
     /// Returns the tables that still have unsampled, unread records.
     pub(crate) fn unread_tables(&self) -> impl Iterator<Item = &Table> {
         let is_read = |index: usize, table: &Table| {
-            let is_all =
-                |task: &Task| count_offsets(&task.spans) == count_offsets(&table.snapshot.spans) && *task.scan.times.end() == i64::MAX;
+            let is_all = |task: &Task| task.size == count_offsets(&table.snapshot.spans) && *task.scan.times.end() == i64::MAX;
             table.is_searched || self.tasks.iter().any(|task| task.scan.table == index && task.is_done && is_all(task))
         };
         self.tables.iter().enumerate().filter(move |(index, table)| !is_read(*index, table)).map(|(_, table)| table)
@@ -139,47 +128,43 @@ impl<'a> Attempt<'a> {
         self.output.finish(self.tables)
     }
 
-    /// Emits the buffered rows, unless the unread records require wider columns first.
+    /// Emits the buffered rows, unless the unread records may require wider columns.
     fn release(&mut self) -> anyhow::Result<()> {
-        let open: Vec<&Task> = self.tasks.iter().filter(|task| !task.is_done && self.tables[task.scan.table].may_change()).collect();
-        let size = open.iter().map(|task| count_offsets(&task.spans)).fold(0, u64::saturating_add);
-        if !std::mem::take(self.checks_ahead) || open.is_empty() || size > MAX_CHECKED_RECORDS {
-            return self.output.release(self.tables);
+        let is_open = |scan: &&mut ActiveScan<'a>| {
+            let task = &self.tasks[scan.task];
+            *self.checks_ahead && !task.is_done && self.tables[scan.table].may_change() && task.size <= MAX_CHECKED_RECORDS
+        };
+        if let Some(scan) = self.scanning.as_mut().filter(is_open) {
+            // Holding rows is cheapest. Records take less memory, but are then decoded twice.
+            if self.output.buffered_bytes() < self.run.max_bytes() / 16 {
+                return Ok(());
+            }
+            (*self.checks_ahead, scan.has_record) = (false, false);
+            if self.tables[scan.table].widen_for_all(scan.reading.read_ahead(self.run.max_bytes() / 4)?, &mut scan.decoder, self.run)? {
+                return Err(RestartQuery.into());
+            }
         }
-        for task in open {
-            let mut reading = self.run.read(&task.spans, false)?;
-            self.tables[task.scan.table].sample_more(
-                &mut reading,
-                &task.columns,
-                &self.interest,
-                SamplingStop::Bytes(MAX_CHECKED_BYTES),
-                self.run,
-            )?;
-        }
-        Err(RestartQuery.into())
+        self.output.release(self.tables)
     }
 
-    /// Handles a record that is not a plain row or has a schema. Returns its entry, if any.
+    /// Handles a record that is not a plain row. Returns its entry, if any.
     fn handle_decode_outcome(&mut self, verdict: DecodeOutcome) -> anyhow::Result<Option<Entry>> {
-        let Some(ActiveScan { task, table, reading, decoder, has_guessed_schemas, .. }) = &mut self.scanning else { return Ok(None) };
-        let (record, mut unknown, output) = (reading.current(), decoder.take_unknown_data(), &mut self.output);
+        let Some(ActiveScan { task, table, reading, decoder, .. }) = &mut self.scanning else { return Ok(None) };
+        let (record, unknown, output) = (reading.current(), decoder.take_unknown_data(), &mut self.output);
         let (watch, table, run) = (&mut self.watches[*table], &mut self.tables[*table], self.run);
-        let is_told = watch.has_warned_of_member && unknown.member.is_some() && !matches!(verdict, DecodeOutcome::Unreadable(_));
+        let is_told = watch.has_warned_of_loss && unknown.loss().is_some() && !matches!(verdict, DecodeOutcome::Unreadable(_));
         let is_wider = !is_told && table.widen(unknown.parts, &record, run);
-        if is_wider && output.is_held() {
+        let is_scanned = |name: &str| self.tasks.iter().flat_map(|task| &task.columns).any(|column| &*column.name == name);
+        let is_used = |name: &str| self.interest.has_star || self.interest.names(name) || is_scanned(name);
+        if is_wider && output.is_held() && !table.layout().reads_like(&watch.layout, is_used) {
             // Scale the look-ahead with the wasted work, to keep restarts few.
             let until = SamplingStop::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC_RECORDS));
             table.sample_more(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
             return Err(RestartQuery.into());
         }
-        if *has_guessed_schemas {
-            watch.layout.omitted(&mut watch.omissions, &record, run).into_iter().try_for_each(|warning| output.warn(warning))?;
-            let coverage = watch.coverage.as_ref().filter(|_| !watch.has_warned_of_member);
-            unknown.member = unknown.member.or_else(|| coverage?.missed(&record));
-        }
-        if let Some(member) = unknown.member.filter(|_| !watch.has_warned_of_member) {
-            watch.has_warned_of_member = true;
-            output.warn_omitted_field(&record, &member)?;
+        if let Some(loss) = unknown.loss().filter(|_| !watch.has_warned_of_loss) {
+            watch.has_warned_of_loss = true;
+            output.warn_of_loss(&record, &loss)?;
         }
         match verdict {
             DecodeOutcome::Row => return Ok(Some(Entry::Row)),
@@ -204,7 +189,7 @@ impl<'a> Attempt<'a> {
         task.is_done |= !has_more;
         // Offset gaps may mean compaction, or records deleted during the scan. A blocked sink can
         // make this check time out, which must not fail a finished query.
-        let has_gaps = !has_more && scanning.reading.count < count_offsets(&task.spans);
+        let has_gaps = !has_more && scanning.reading.count < task.size;
         if has_gaps && self.run.worker.wait(self.run.cluster().has_log_start_advanced(&task.spans)).unwrap_or(false) {
             let topic = &self.tables[scanning.table].source().topic;
             self.output.warn(format!("the result may be incomplete, because records of {topic} were deleted while the query ran"))?;
@@ -227,7 +212,6 @@ impl Host for Attempt<'_> {
             reading: self.run.read(&self.tasks[task].spans, decoder.needs_headers())?,
             decoder,
             times: if layout.is_bounded_by_time() { scan.times.clone() } else { i64::MIN..=i64::MAX },
-            has_guessed_schemas: layout.has_guessed_schemas(),
             has_record: false,
         });
         Ok(())
@@ -247,7 +231,7 @@ impl Host for Attempt<'_> {
                 continue;
             }
             let entry = match scanning.decoder.read(&record, row)? {
-                DecodeOutcome::Row if !scanning.decoder.has_unknown_data() && !scanning.has_guessed_schemas => Some(Entry::Row),
+                DecodeOutcome::Row if !scanning.decoder.has_unknown_data() => Some(Entry::Row),
                 verdict => self.handle_decode_outcome(verdict)?,
             };
             if entry.is_some() {

@@ -3,23 +3,24 @@
 //! For a declared source, an error in any column skips the record, like on a server. For an
 //! inferred source, only the scanned columns are checked.
 
+use std::borrow::Cow;
 use std::mem::take;
-use std::sync::Arc;
 
-use ottla_sql::{Source, SourceReader, header_column};
-use ottla_sql_formats::{ErrorCause, Format, FormatSpec, Projection, RecordError, SchemaGuess, UsedFields, is_blank};
+use bytes::Bytes;
+use ottla_sql::{SourceReader, header_column};
+use ottla_sql_formats::{ErrorCause, Format, Part, Projection, RecordError, SchemaGuess, Serde, UsedFields, is_blank};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, Name, Namespace, Row, SqlType, Value};
 use ottla_sql_standard::is_time_text;
 
-use crate::layout::Layout;
+use crate::layout::{Layout, RecordColumn};
 use crate::reading::Record;
 use crate::run::QueryContext;
 
 pub(crate) enum DecodeOutcome {
     Row,
     Tombstone,
-    /// A stream record with a null value, or a table record with a null key.
+    /// A blank value, a declared stream's null value, or a table's null key.
     Empty,
     /// The TIMESTAMP column is invalid, for this reason.
     BadTimestamp(String),
@@ -33,15 +34,28 @@ pub(crate) struct UnknownData {
     pub(crate) parts: [bool; 2],
     /// A JSON field that is missing from the inferred columns.
     pub(crate) member: Option<String>,
+    /// A field whose time is more precise than its column.
+    pub(crate) truncated: Option<String>,
+}
+
+impl UnknownData {
+    /// Describes what the record's row lacks.
+    pub(crate) fn loss(&self) -> Option<String> {
+        let omitted = self
+            .member
+            .as_ref()
+            .map(|name| format!("the field '{name}', which the guessed columns leave out; CREATE STREAM declares others"));
+        omitted.or_else(|| {
+            Some(format!("a time in '{}' that is truncated to milliseconds; ottla consume shows it whole", self.truncated.as_ref()?))
+        })
+    }
 }
 
 enum ColumnOrigin {
     Key(usize),
     Value(usize),
     Header(Option<Name>),
-    Time,
-    Partition,
-    Offset,
+    Record(RecordColumn),
     /// A duplicate of the scan's column at this index.
     Again(usize),
 }
@@ -50,14 +64,16 @@ enum PartReader {
     Unread,
     /// No sampled record had a key, but the query would output the key if one appeared.
     Absent,
-    Declared,
-    /// Decoded with a registered schema or the KAFKA format.
-    Guessed(Box<SchemaGuess>),
-    Json(Box<Projection>),
+    Declared(Format),
+    /// Decoded with the KAFKA format.
+    Guessed(Box<SchemaGuess>, Serde),
+    /// JSON, or a format with registered schemas.
+    Projected(Box<Projection>),
 }
 
 pub(crate) struct Decoder {
-    reader: SourceReader,
+    /// `None` for an undeclared topic.
+    declared: Option<SourceReader>,
     /// The reader and decoded row, for the key and the value.
     parts: [(PartReader, Row); 2],
     picks: Vec<ColumnOrigin>,
@@ -88,7 +104,9 @@ impl BlankValuePolicy {
         }
     }
 
-    pub(crate) fn contain(self, value: &[u8]) -> bool {
+    pub(crate) fn skips(self, record: &Record<'_>) -> bool {
+        // Without a prefix, any bytes can be a valid Avro or Protobuf record.
+        let Some(value) = record.value.filter(|_| record.schema_id_header(Part::Value).is_none()) else { return false };
         match self {
             BlankValuePolicy::None => false,
             BlankValuePolicy::Empty => value.is_empty(),
@@ -100,9 +118,9 @@ impl BlankValuePolicy {
 impl Decoder {
     /// `columns` are positions in [`Layout::to_engine_table`].
     pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<Decoder> {
-        let mut source = Source::clone(&layout.source);
+        let source = &layout.source;
         let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };
-        let mut picks = column_origins(&source, key_count, columns);
+        let picks = column_origins(layout, key_count, columns);
         let (mut used_keys, mut used_values) = (vec![false; key_count], vec![false; source.schema.value().count()]);
         for pick in &picks {
             match pick {
@@ -111,41 +129,44 @@ impl Decoder {
                 _ => {}
             }
         }
+        let mut blanks = BlankValuePolicy::from_layout(layout);
         let [key, value] = match &layout.guesses {
-            None => [PartReader::Declared, PartReader::Declared],
+            None => [source.key_format.format, source.value_format.format].map(PartReader::Declared),
             Some([key, value]) => {
                 let reader = |guess: &SchemaGuess, used: &[bool]| match guess.spec.format {
-                    Format::Json => PartReader::Json(Projection::new(guess, used, interest, is_time_text).into()),
-                    _ => PartReader::Guessed(guess.clone().into()),
+                    Format::Kafka => Serde::new(&guess.spec, guess.part, &guess.columns, None)
+                        .map(|serde| PartReader::Guessed(guess.clone().into(), serde)),
+                    _ => Ok(PartReader::Projected(Projection::new(guess, used, interest, is_time_text).into())),
                 };
                 let key = match () {
-                    () if used_keys.contains(&true) => reader(key, &used_keys),
+                    () if used_keys.contains(&true) => reader(key, &used_keys)?,
                     () if key_count == 0 && (interest.has_star || interest.names("ROWKEY")) => PartReader::Absent,
                     () => PartReader::Unread,
                 };
-                let value = reader(value, &used_values);
-                if matches!(key, PartReader::Unread) {
-                    source.schema.columns.retain(|column| column.namespace != Namespace::Key);
-                    source.key_format = FormatSpec::new(Format::Kafka);
+                // A query for the bytes alone also returns the records that cannot be decoded.
+                let uses_bytes = picks.iter().any(|pick| matches!(pick, ColumnOrigin::Record(RecordColumn::Raw | RecordColumn::Size)));
+                if uses_bytes && !used_values.contains(&true) {
+                    blanks = BlankValuePolicy::None;
+                    [key, PartReader::Unread]
+                } else {
+                    [key, reader(value, &used_values)?]
                 }
-                if source.value_format.format.uses_registry() && !source.value_format.is_unwrapped() {
-                    drop_unused(&mut source, &mut used_values, &mut picks);
-                }
-                [key, value]
             }
         };
         Ok(Decoder {
             parts: [(key, vec![Value::Null; key_count]), (value, vec![Value::Null; used_values.len()])],
             is_table: source.kind == SourceKind::Table,
-            reader: run.engine.reader(&Arc::new(source), &used_values, run.properties)?,
+            declared: layout.guesses.is_none().then(|| run.engine.reader(source, &used_values, run.properties)).transpose()?,
             picks,
-            blanks: BlankValuePolicy::from_layout(layout),
+            blanks,
             unknown_data: UnknownData::default(),
         })
     }
 
     pub(crate) fn needs_headers(&self) -> bool {
-        self.picks.iter().any(|pick| matches!(pick, ColumnOrigin::Header(_)))
+        self.picks
+            .iter()
+            .any(|pick| matches!(pick, ColumnOrigin::Header(_) | ColumnOrigin::Record(RecordColumn::Headers | RecordColumn::HeaderList)))
     }
 
     pub(crate) fn has_unknown_data(&self) -> bool {
@@ -158,17 +179,17 @@ impl Decoder {
 
     /// Decodes a row or tombstone into `row`. Fails only on errors that affect every record.
     pub(crate) fn read(&mut self, record: &Record<'_>, row: &mut Row) -> anyhow::Result<DecodeOutcome> {
-        let value = record.value.filter(|value| !self.blanks.contain(value));
+        let value = record.value;
         let needed = if self.is_table { record.key } else { value };
-        if needed.is_none() {
+        if needed.is_none() && self.declared.is_some() || self.blanks.skips(record) {
             return Ok(DecodeOutcome::Empty);
         }
-        match self.read_part(0, record.key).and(self.read_part(1, value)) {
+        match self.read_part(Part::Key, record).and(self.read_part(Part::Value, record)) {
             Err(error) if error.is_skippable() => return Ok(DecodeOutcome::Unreadable(error.message)),
             outcome => outcome?,
         }
         let [(_, keys), (_, values)] = &mut self.parts;
-        let time = match self.reader.time(keys, values) {
+        let time = match self.declared.as_ref().and_then(|reader| reader.time(keys, values)) {
             None => record.timestamp,
             Some(Ok(time)) => time,
             // A tombstone has no timestamp column but must still apply: use the record timestamp.
@@ -181,21 +202,18 @@ impl Decoder {
                 ColumnOrigin::Key(place) => keys.get_mut(*place).map(take).unwrap_or_default(),
                 ColumnOrigin::Value(place) => values.get_mut(*place).map(take).unwrap_or_default(),
                 ColumnOrigin::Header(key) => header_column(key.as_deref(), record.headers),
-                ColumnOrigin::Time => Value::BigInt(time),
-                ColumnOrigin::Partition => Value::Integer(record.partition),
-                ColumnOrigin::Offset => Value::BigInt(record.offset),
+                ColumnOrigin::Record(column) => record_column(*column, record, time),
                 ColumnOrigin::Again(place) => row[*place].clone(),
             });
         }
-        Ok(if value.is_some() { DecodeOutcome::Row } else { DecodeOutcome::Tombstone })
+        Ok(if value.is_some() || !self.is_table { DecodeOutcome::Row } else { DecodeOutcome::Tombstone })
     }
 
-    /// Reads the key if `index` is 0, and else the value.
-    fn read_part(&mut self, index: usize, bytes: Option<&[u8]>) -> Result<(), RecordError> {
+    fn read_part(&mut self, part: Part, record: &Record<'_>) -> Result<(), RecordError> {
+        let index = usize::from(part == Part::Value);
         let (reader, columns) = &mut self.parts[index];
-        let decode = |bytes| if index == 0 { self.reader.key(bytes) } else { self.reader.value(bytes) };
         let unfit = |message: String| RecordError { fault: ErrorCause::Record, message };
-        let outcome = match (reader, bytes) {
+        let outcome = match (reader, record.part(part)) {
             (PartReader::Unread, _) => return Ok(()),
             (_, None) => {
                 columns.fill(Value::Null);
@@ -206,16 +224,24 @@ impl Decoder {
                 self.unknown_data.member = Some("ROWKEY".to_owned());
                 return Ok(());
             }
-            (PartReader::Declared, Some(bytes)) => return decode(bytes).map(|row| *columns = row.unwrap_or_default()),
-            (PartReader::Guessed(guess), Some(bytes)) if guess.is_refuted_by(bytes) => {
-                Err(unfit(format!("The {} does not fit the guessed type", guess.part.name())))
+            (PartReader::Declared(format), Some(bytes)) => {
+                let Some(reader) = &self.declared else { return Ok(()) };
+                // A schema id in a header has the bytes of a prefix.
+                let id = record.schema_id_header(part).filter(|_| format.uses_registry());
+                let bytes = id.map_or(Cow::Borrowed(bytes), |id| [id, bytes].concat().into());
+                let row = if part == Part::Key { reader.key(&bytes) } else { reader.value(&bytes) };
+                return row.map(|row| *columns = row.unwrap_or_default());
             }
-            (PartReader::Guessed(_), Some(bytes)) => decode(bytes).map(|row| *columns = row.unwrap_or_default()),
-            (PartReader::Json(projection), Some(bytes)) => match projection.read(bytes, columns) {
+            (PartReader::Guessed(guess, _), Some(bytes)) if guess.is_refuted_by(bytes) => {
+                Err(unfit(format!("The {} does not fit the guessed type", part.name())))
+            }
+            (PartReader::Guessed(_, serde), Some(bytes)) => serde.read(record.topic, bytes).map(|row| *columns = row.unwrap_or_default()),
+            (PartReader::Projected(projection), Some(bytes)) => match projection.read(record.headers, bytes, columns) {
                 Ok(surprise) if surprise.is_none() => return Ok(()),
                 Ok(surprise) => {
                     self.unknown_data.parts[index] = true;
                     self.unknown_data.member = self.unknown_data.member.take().or(surprise.member);
+                    self.unknown_data.truncated = self.unknown_data.truncated.take().or(surprise.truncated);
                     surprise.record_mismatch.map_or(Ok(()), |record_mismatch| Err(unfit(record_mismatch)))
                 }
                 Err(error) => Err(error),
@@ -226,7 +252,24 @@ impl Decoder {
     }
 }
 
-fn column_origins(source: &Source, key_count: usize, columns: &[usize]) -> Vec<ColumnOrigin> {
+fn record_column(column: RecordColumn, record: &Record<'_>, time: i64) -> Value {
+    let text = |bytes: &Bytes| Value::from(&*String::from_utf8_lossy(bytes));
+    match column {
+        RecordColumn::Time => Value::BigInt(time),
+        RecordColumn::Partition => Value::Integer(record.partition),
+        RecordColumn::Offset => Value::BigInt(record.offset),
+        RecordColumn::Headers => {
+            Value::map(record.headers.iter().map(|header| (text(&header.key), header.value.as_ref().map_or(Value::Null, text))))
+        }
+        RecordColumn::HeaderList => header_column(None, record.headers),
+        RecordColumn::Raw => record.value.map(Bytes::copy_from_slice).into(),
+        RecordColumn::Size => record.value.map_or(Value::Null, |value| Value::BigInt(value.len() as i64)),
+        RecordColumn::Tombstone => Value::Boolean(record.value.is_none()),
+    }
+}
+
+fn column_origins(layout: &Layout, key_count: usize, columns: &[usize]) -> Vec<ColumnOrigin> {
+    let (source, of_record) = (&layout.source, Vec::from_iter(layout.record_columns()));
     let value_count = source.schema.value().count();
     let headers: Vec<&Column> = source.schema.headers().collect();
     let pick = |(position, &column): (usize, &usize)| {
@@ -237,27 +280,8 @@ fn column_origins(source: &Source, key_count: usize, columns: &[usize]) -> Vec<C
         let Some(place) = place.checked_sub(value_count) else { return ColumnOrigin::Value(place) };
         match headers.get(place).map(|header| &header.namespace) {
             Some(Namespace::Headers(key)) => ColumnOrigin::Header(key.clone()),
-            _ if place == headers.len() => ColumnOrigin::Time,
-            _ if place == headers.len() + 1 => ColumnOrigin::Partition,
-            _ => ColumnOrigin::Offset,
+            _ => ColumnOrigin::Record(of_record[place - headers.len()].0),
         }
     };
     columns.iter().enumerate().map(pick).collect()
-}
-
-/// Drops unused value columns, so that their types may vary between schema versions. Keeps a column
-/// if its field would otherwise be matched to a used column.
-fn drop_unused(source: &mut Source, used: &mut Vec<bool>, picks: &mut [ColumnOrigin]) {
-    let values: Vec<Column> = source.schema.value().cloned().collect();
-    let names: Vec<String> =
-        values.iter().zip(&*used).filter(|(_, is_used)| **is_used).map(|(column, _)| column.name.to_uppercase()).collect();
-    let kept: Vec<usize> = (0..values.len()).filter(|place| names.contains(&values[*place].name.to_uppercase())).collect();
-    for pick in picks {
-        if let ColumnOrigin::Value(place) = pick {
-            *place = kept.partition_point(|other| other < place);
-        }
-    }
-    *used = kept.iter().map(|place| used[*place]).collect();
-    source.schema.columns.retain(|column| column.namespace != Namespace::Value);
-    source.schema.columns.extend(kept.iter().map(|place| values[*place].clone()));
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use ottla_client::ConsumerRecord;
 use ottla_sql::{FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery};
-use ottla_sql_formats::{OmittedFieldFinder, UsedFields};
+use ottla_sql_formats::UsedFields;
 use ottla_sql_language::SqlError;
 use ottla_sql_language::ast::{Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within};
 use ottla_sql_language::standard::parse_query;
@@ -19,7 +19,6 @@ use ottla_streams::Batch;
 
 use crate::attempt::RestartQuery;
 use crate::cluster::OffsetRanges;
-use crate::coverage::Coverage;
 use crate::decoder::BlankValuePolicy;
 use crate::layout::Layout;
 use crate::mentions::names_in;
@@ -27,7 +26,8 @@ use crate::naming::resolve_tables;
 use crate::output::Output;
 use crate::reading::Record;
 use crate::run::QueryContext;
-use crate::table::Table;
+use crate::stream_input::StreamInput;
+use crate::table::{Table, add_aliases};
 
 /// The default window for a stream-stream join without WITHIN.
 const UNBOUNDED_JOIN_WINDOW: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
@@ -42,12 +42,16 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str) -> anyhow::Result<bool>
     for join in query.joins.iter_mut().filter(|join| is_stream(&query.from.source) && is_stream(&join.relation.source)) {
         join.within.get_or_insert(Within { before: UNBOUNDED_JOIN_WINDOW, after: UNBOUNDED_JOIN_WINDOW, grace: None });
     }
-    let interest = UsedFields { names: names_in(text), ..UsedFields::default() };
+    let has_star = query.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }));
+    let interest = UsedFields { names: names_in(text), has_star, ..UsedFields::default() };
+    if plan(run, &query, &tables).is_err() {
+        add_aliases(&mut tables, &interest, run)?;
+    }
     for table in &mut tables {
         while table.offer().is_some_and(|offer| offer.uses_unseen_field(&interest)) && table.search(&interest, run)? {}
     }
     loop {
-        let mut following = LiveQuery::new(run, &query, &mut tables)?;
+        let mut following = LiveQuery::new(run, &query, &interest, &mut tables)?;
         match following.run() {
             Ok(()) => return following.output.finish(following.tables),
             Err(error) if error.is::<RestartQuery>() => {}
@@ -73,12 +77,23 @@ fn parse(run: &QueryContext<'_>, text: &str) -> Result<Query, SqlError> {
     }
 }
 
+fn plan(run: &QueryContext<'_>, parsed: &Query, tables: &[Table]) -> Result<TransientQuery, SqlError> {
+    let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
+    let offers = || tables.iter().filter_map(Table::offer);
+    offers().for_each(|offer| engine.declare(StreamInput::source(&offer.source)));
+    // Declare every topic with one partition, because a single task reads them all.
+    tables.iter().for_each(|table| topics.insert(&table.source().topic, 1, 1));
+    engine.one_off(parsed, run.properties, &topics).map_err(|mut error| {
+        error.message.extend(offers().map(|offer| offer.explanation()));
+        error
+    })
+}
+
 struct TableState {
     layout: Layout,
     blanks: BlankValuePolicy,
-    /// Detects JSON fields missing from the columns. Set only if they would be in the result.
-    coverage: Option<Coverage>,
-    omissions: OmittedFieldFinder,
+    input: Option<StreamInput>,
+    has_warned_of_loss: bool,
 }
 
 struct LiveQuery<'a> {
@@ -97,23 +112,11 @@ struct LiveQuery<'a> {
 }
 
 impl<'a> LiveQuery<'a> {
-    fn new(run: &'a QueryContext<'a>, parsed: &Query, tables: &'a mut [Table]) -> anyhow::Result<LiveQuery<'a>> {
-        let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
-        let offers = || tables.iter().filter_map(Table::offer);
-        offers().for_each(|offer| engine.declare((*offer.source).clone()));
-        // Declare every topic with one partition, because a single task reads them all.
-        tables.iter().for_each(|table| topics.insert(&table.source().topic, 1, 1));
-        let query = engine.one_off(parsed, run.properties, &topics).map_err(|mut error| {
-            error.message.extend(offers().map(|offer| offer.explanation()));
-            error
-        })?;
-        let shows_whole = parsed.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }))
-            || query.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
-        let watch = |table: &Table| TableState {
-            layout: table.layout(),
-            blanks: BlankValuePolicy::from_layout(&table.layout()),
-            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::from_source(&offer.source)),
-            omissions: OmittedFieldFinder::default(),
+    fn new(run: &'a QueryContext<'a>, parsed: &Query, interest: &UsedFields, tables: &'a mut [Table]) -> anyhow::Result<LiveQuery<'a>> {
+        let query = plan(run, parsed, tables)?;
+        let watch = |layout: Layout| {
+            let input = StreamInput::new(&layout, interest, run)?;
+            anyhow::Ok(TableState { blanks: BlankValuePolicy::from_layout(&layout), layout, input, has_warned_of_loss: false })
         };
         let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
@@ -133,7 +136,7 @@ impl<'a> LiveQuery<'a> {
         let finals = (query.kind == SourceKind::Table).then(FinalRows::default);
         Ok(LiveQuery {
             run,
-            watches: tables.iter().map(watch).collect(),
+            watches: tables.iter().map(Table::layout).map(watch).collect::<anyhow::Result<_>>()?,
             tables,
             query,
             task,
@@ -191,14 +194,15 @@ impl<'a> LiveQuery<'a> {
     fn take(&mut self, record: &ConsumerRecord) -> anyhow::Result<()> {
         let readers = || self.watches.iter().filter(|watch| watch.layout.source.topic == *record.topic);
         let is_of = |kind| readers().any(|watch| watch.layout.source.kind == kind);
-        let is_blank = record.value.as_ref().is_some_and(|value| readers().all(|watch| watch.blanks.contain(value)));
+        let is_blank = readers().all(|watch| watch.blanks.skips(&Record::from_consumer_record(record)));
         if is_blank || record.value.is_none() && is_of(SourceKind::Stream) || record.key.is_none() && is_of(SourceKind::Table) {
             self.output.count_empty();
         }
         if is_blank {
             return Ok(());
         }
-        self.task.process(record)?;
+        let Some(converted) = self.convert(record)? else { return Ok(()) };
+        self.task.process(&converted)?;
         self.check(&Record::from_consumer_record(record))?;
         self.collect()
     }
@@ -218,17 +222,26 @@ impl<'a> LiveQuery<'a> {
             }
             output.skip_unreadable(record, &incident.message, wider.map(|index| &self.tables[index]))?;
         }
-        let Some(index) = guessed else { return Ok(()) };
-        let watch = &mut self.watches[index];
-        watch.layout.omitted(&mut watch.omissions, record, run).into_iter().try_for_each(|warning| output.warn(warning))?;
-        if let Some(member) = watch.coverage.as_ref().and_then(|coverage| coverage.missed(record)) {
-            if output.is_held() && self.tables[index].widen([true; 2], record, run) {
-                return Err(RestartQuery.into());
-            }
-            watch.coverage = None;
-            output.warn_omitted_field(record, &member)?;
-        }
         Ok(())
+    }
+
+    /// Returns the record as the engine reads it, or `None` if it is skipped.
+    fn convert(&mut self, record: &ConsumerRecord) -> anyhow::Result<Option<ConsumerRecord>> {
+        let (mut converted, record) = (record.clone(), Record::from_consumer_record(record));
+        let reader = self.watches.iter_mut().zip(&mut *self.tables).find(|(watch, _)| watch.layout.source.topic == **record.topic);
+        let Some((TableState { input: Some(input), has_warned_of_loss, .. }, table)) = reader else { return Ok(Some(converted)) };
+        let (failure, unknown) = (input.convert(&mut converted)?, input.decoder.take_unknown_data());
+        if self.output.is_held() && table.widen(unknown.parts, &record, self.run) {
+            return Err(RestartQuery.into());
+        }
+        if let Some(loss) = unknown.loss().filter(|_| !std::mem::replace(has_warned_of_loss, true)) {
+            self.output.warn_of_loss(&record, &loss)?;
+        }
+        match failure {
+            Some(message) if self.run.settings.stops_at_unreadable => bail!("cannot read {}: {message}", record.place()),
+            Some(message) => self.output.skip_unreadable(&record, &message, None).map(|()| None),
+            None => Ok(Some(converted)),
+        }
     }
 
     fn collect(&mut self) -> anyhow::Result<()> {

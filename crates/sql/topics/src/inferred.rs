@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_sql::Source;
-use ottla_sql_formats::{InferredType, Part, Sample, SchemaGuess, SchemaRegistry, StringContent, UsedFields, guess, infer};
+use ottla_sql_formats::{InferredType, Part, Sample, SchemaGuess, StringContent, UsedFields, guess};
 use ottla_sql_language::ast::SourceKind;
-use ottla_sql_language::{Name, Quoting, SqlResult, is_system_column, quoted_if_needed};
+use ottla_sql_language::{Name, Quoting, SqlResult, quoted_if_needed};
 use ottla_sql_standard::is_time_text;
 use ottla_wire::internal::SharedSort;
 
@@ -52,14 +52,14 @@ impl InferredTopic {
         }
         let mut samples = PARTS.map(|part| Sample::new(part, is_time_text));
         let has_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)? & sample_records(run, &last, SAMPLE_BYTES, &mut samples)?;
-        // The head and tail may hold only aborted records or tombstones. Topics with a registered
-        // schema need no full sample.
-        let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS && !samples.iter().any(Sample::is_framed);
+        // The head and tail may hold only aborted records or tombstones.
+        let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS;
         let has_middle = match () {
             () if samples[1].is_empty() || is_small => sample_records(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?,
             () => count_offsets(&middle) == 0,
         };
-        let [key, value] = [guess(topic, &samples[0], run.registry())?, guess(topic, &samples[1], run.registry())?];
+        let registry = run.shared.registry.as_ref();
+        let [key, value] = [guess(topic, &mut samples[0], registry)?, guess(topic, &mut samples[1], registry)?];
         let (source, guesses) = source_of(name, topic, key.clone(), value);
         Ok(InferredTopic { source, guesses, is_whole: has_ends && has_middle, samples, has_grown: [false; 2], own_key: key })
     }
@@ -67,22 +67,32 @@ impl InferredTopic {
     /// Adds a record's key or value to the sample. Returns false for an outlier.
     pub(crate) fn learn(&mut self, part: Part, record: &Record<'_>) -> bool {
         let index = usize::from(part == Part::Value);
-        let Some(bytes) = record.part(part).filter(|bytes| !self.guesses[index].is_outlier(bytes)) else { return false };
-        self.samples[index].add(bytes);
+        let Some(bytes) = record.part(part).filter(|bytes| !self.guesses[index].is_outlier(record.headers, bytes)) else { return false };
+        self.samples[index].add(record.headers, bytes);
         self.has_grown[index] = true;
         true
     }
 
+    /// Adds the aliases that a query names, such as a member of a oneof. Returns whether it has any.
+    pub(crate) fn add_aliases(&mut self, interest: &UsedFields, run: &QueryContext<'_>) -> SqlResult<bool> {
+        self.has_grown = self.samples.each_mut().map(|sample| sample.request_aliases(&interest.names));
+        let has_changed = self.reinfer_schema(run)?;
+        // The values of the aliases have not been sampled.
+        self.is_whole &= !has_changed;
+        Ok(has_changed)
+    }
+
     /// Infers the schema again, and returns whether the columns changed.
-    pub(crate) fn reinfer_schema(&mut self, registry: Option<&dyn SchemaRegistry>) -> SqlResult<bool> {
+    pub(crate) fn reinfer_schema(&mut self, run: &QueryContext<'_>) -> SqlResult<bool> {
+        let registry = run.shared.registry.as_ref();
         let (topic, [key_has_grown, value_has_grown]) = (&self.source.topic, std::mem::take(&mut self.has_grown));
         if !key_has_grown && !value_has_grown {
             return Ok(false);
         }
         if key_has_grown {
-            self.own_key = guess(topic, &self.samples[0], registry)?;
+            self.own_key = guess(topic, &mut self.samples[0], registry)?;
         }
-        let value = if value_has_grown { guess(topic, &self.samples[1], registry)? } else { self.guesses[1].clone() };
+        let value = if value_has_grown { guess(topic, &mut self.samples[1], registry)? } else { self.guesses[1].clone() };
         let (source, guesses) = source_of(self.source.name.clone(), topic, self.own_key.clone(), value);
         self.source = source;
         Ok(std::mem::replace(&mut self.guesses, guesses) != self.guesses)
@@ -140,16 +150,8 @@ impl InferredTopic {
     }
 
     /// Warns about fields that cannot be columns because their names are reserved.
-    pub(crate) fn hidden_fields(&self, registry: Option<&dyn SchemaRegistry>) -> Vec<String> {
-        let Source { topic, value_format, .. } = &*self.source;
-        let mut names: Vec<String> = match registry.filter(|_| value_format.format.uses_registry()) {
-            Some(registry) => {
-                let inferred = infer(registry, Some(topic), Part::Value, value_format);
-                inferred.into_iter().flat_map(|inferred| inferred.columns).map(|column| column.name.to_string()).collect()
-            }
-            None => self.samples[1].hidden_members(),
-        };
-        names.retain(|name| is_system_column(name));
+    pub(crate) fn hidden_fields(&self) -> Vec<String> {
+        let (topic, mut names) = (&self.source.topic, self.guesses[1].reserved.clone());
         names.shared_sort();
         names.iter().map(|name| format!("the field {name} of {topic} is left out, because SQL has a column of that name")).collect()
     }
@@ -199,7 +201,7 @@ fn sample_records(run: &QueryContext<'_>, spans: &OffsetRanges, max_bytes: usize
             return Ok(false);
         }
         for (sample, part) in samples.iter_mut().zip(PARTS) {
-            record.part(part).into_iter().for_each(|bytes| sample.add(bytes));
+            record.part(part).into_iter().for_each(|bytes| sample.add(record.headers, bytes));
         }
         bytes += record.size();
     }
@@ -209,11 +211,9 @@ fn sample_records(run: &QueryContext<'_>, spans: &OffsetRanges, max_bytes: usize
 fn source_of(name: Name, topic: &str, mut key: SchemaGuess, value: SchemaGuess) -> (Arc<Source>, [SchemaGuess; 2]) {
     let mut taken: HashSet<Name> = key.columns.iter().chain(&value.columns).map(|column| column.name.clone()).collect();
     for column in key.columns.iter_mut().filter(|column| value.columns.iter().any(|other| other.name == column.name)) {
-        let field = column.name.clone();
         while !taken.insert(column.name.clone()) {
             column.name = format!("{}_", column.name).into();
         }
-        key.spec.renamed.insert(column.name.clone(), field);
     }
     let source = Source {
         name,

@@ -3,13 +3,23 @@
 use std::sync::Arc;
 
 use ottla_sql::{Source, WindowType};
-use ottla_sql_formats::{InferredType, Member, OmittedFieldFinder, SchemaGuess};
+use ottla_sql_formats::{InferredType, Member, SchemaGuess};
 use ottla_sql_language::ast::SourceKind;
-use ottla_sql_language::{Column, PSEUDO_COLUMNS, WINDOWEND, WINDOWSTART};
+use ottla_sql_language::{Column, ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART};
 use ottla_sql_standard::{Role, TableColumn, Type};
 
-use crate::reading::Record;
-use crate::run::QueryContext;
+/// A part of the record that is a column of every table, and that `*` omits.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum RecordColumn {
+    Time,
+    Partition,
+    Offset,
+    Headers,
+    HeaderList,
+    Raw,
+    Size,
+    Tombstone,
+}
 
 pub(crate) struct Layout {
     pub(crate) source: Arc<Source>,
@@ -27,9 +37,9 @@ impl Layout {
         let bounds = window.iter().flat_map(|window| [(WINDOWSTART, Role::Key), (WINDOWEND, of_end(window.kind))]);
         columns.extend(bounds.map(|(name, role)| TableColumn { name: name.into(), ty: Type::BigInt, role, is_inferred: false }));
         columns.extend(to_table_columns(schema.value().chain(schema.headers()), values, Role::Value));
-        columns.extend(PSEUDO_COLUMNS.map(|(name, sql_type)| TableColumn {
+        columns.extend(self.record_columns().map(|(_, name, ty)| TableColumn {
             name: name.into(),
-            ty: Type::from(&sql_type),
+            ty,
             role: Role::Pseudo,
             is_inferred: false,
         }));
@@ -47,20 +57,37 @@ impl Layout {
         self.source.kind == SourceKind::Stream && self.source.timestamp.is_none()
     }
 
-    pub(crate) fn has_guessed_schemas(&self) -> bool {
-        self.guesses.iter().flatten().any(|guess| guess.spec.format.uses_registry())
+    /// Returns the columns that follow the source's own.
+    pub(crate) fn record_columns(&self) -> impl Iterator<Item = (RecordColumn, &'static str, Type)> {
+        let header = Type::Struct(Arc::new([("KEY".into(), Type::String), ("VALUE".into(), Type::Bytes)]));
+        let reserved = [
+            (RecordColumn::Time, ROWTIME, Type::BigInt),
+            (RecordColumn::Partition, ROWPARTITION, Type::Integer),
+            (RecordColumn::Offset, ROWOFFSET, Type::BigInt),
+        ];
+        let others = [
+            (RecordColumn::Headers, "ROWHEADERS", Type::Map(Arc::new(Type::String), Arc::new(Type::String))),
+            (RecordColumn::HeaderList, "ROWHEADERLIST", Type::array(header)),
+            (RecordColumn::Raw, "ROWRAW", Type::Bytes),
+            (RecordColumn::Size, "ROWSIZE", Type::BigInt),
+            (RecordColumn::Tombstone, "ROWTOMBSTONE", Type::Boolean),
+        ];
+        // These names are not reserved, so a field keeps its name.
+        let own = &self.source.schema.columns;
+        reserved
+            .into_iter()
+            .chain(others.into_iter().filter(move |(_, name, _)| !own.iter().any(|column| column.name.eq_ignore_ascii_case(name))))
     }
 
-    /// Warns about fields in a record's schemas that the inferred columns lack.
-    pub(crate) fn omitted(&self, omissions: &mut OmittedFieldFinder, record: &Record<'_>, run: &QueryContext<'_>) -> Vec<String> {
-        let warning = |SchemaGuess { part, spec, columns, .. }: &SchemaGuess| {
-            let field = omissions.find(record.topic, (*part, record.part(*part)?), spec, columns, run.registry()?)?;
-            Some(format!(
-                "{} has a schema with the field {field}, which the columns leave out; CREATE STREAM declares others",
-                record.place()
-            ))
-        };
-        self.guesses.iter().flatten().filter_map(warning).collect()
+    /// Whether the columns that a query uses have the same types and values as in `earlier`.
+    pub(crate) fn reads_like(&self, earlier: &Layout, is_used: impl Fn(&str) -> bool) -> bool {
+        self.guesses.iter().flatten().zip(earlier.guesses.iter().flatten()).all(|(own, earlier)| {
+            let used = |guess: &SchemaGuess| {
+                let columns = guess.columns.iter().enumerate().filter(|(_, column)| is_used(&column.name));
+                Vec::from_iter(columns.map(|(place, column)| (column.clone(), guess.members.get(place).cloned())))
+            };
+            own == earlier || own.spec.format.uses_registry() && own.resolves_like(earlier) && used(own) == used(earlier)
+        })
     }
 }
 
@@ -68,7 +95,8 @@ impl Layout {
 fn to_table_columns<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Member], role: Role) -> Vec<TableColumn> {
     let typed = |(place, column): (usize, &Column)| {
         let ty = members.get(place).map_or_else(|| Type::from(&column.sql_type), |member| type_of(&member.kind));
-        TableColumn { name: column.name.clone(), ty, role, is_inferred: place < members.len() }
+        let role = if members.get(place).is_some_and(|member| member.is_alias) { Role::Pseudo } else { role };
+        TableColumn { name: column.name.clone(), ty, role, is_inferred: members.get(place).is_some_and(|member| member.kind.is_sampled()) }
     };
     columns.enumerate().map(typed).collect()
 }

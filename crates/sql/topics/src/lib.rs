@@ -15,7 +15,6 @@ mod attempt;
 mod cell;
 mod cluster;
 mod confinement;
-mod coverage;
 mod decoder;
 mod follow;
 mod inferred;
@@ -29,6 +28,7 @@ mod run;
 mod server_catalog;
 mod stand_in;
 mod statement;
+mod stream_input;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -103,7 +103,7 @@ impl<'a> Output<'a> {
         let Some(held) = self.held.take() else { return Ok(()) };
         let (worker, offers) = (self.run.worker, || tables.iter().filter_map(Table::offer));
         offers().filter_map(|offer| offer.hint()).try_for_each(|hint| worker.send(Event::Notice(hint)))?;
-        let hidden = offers().flat_map(|offer| offer.hidden_fields(self.run.registry()));
+        let hidden = offers().flat_map(|offer| offer.hidden_fields());
         hidden.chain(held.warnings).try_for_each(|warning| worker.send(Event::Warning(warning)))?;
         worker.send(Event::Begin(self.schema.clone()))?;
         self.bytes = 0;
@@ -123,11 +123,12 @@ impl<'a> Output<'a> {
         self.run.registry().map(|registry| registry.notices()).unwrap_or_default().into_iter().try_for_each(|notice| self.warn(notice))
     }
 
-    pub(crate) fn warn_omitted_field(&mut self, record: &Record<'_>, member: &str) -> anyhow::Result<()> {
-        self.warn(format!(
-            "{} has the field '{member}', which the guessed columns leave out; CREATE STREAM declares others",
-            record.place()
-        ))
+    pub(crate) fn warn_of_loss(&mut self, record: &Record<'_>, loss: &str) -> anyhow::Result<()> {
+        self.warn(format!("{} has {loss}", record.place()))
+    }
+
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Records an evaluation error that produced NULL or dropped a row.
@@ -166,7 +167,9 @@ impl<'a> Output<'a> {
         let (worker, Output { unreadable, failed, empty, .. }) = (self.run.worker, &*self);
         worker.send(Event::End)?;
         if *empty > 0 {
-            worker.send(Event::Notice(format!("records left out because a stream needs a value, and a table a key: {empty}")))?;
+            worker.send(Event::Notice(format!(
+                "records left out because they are blank, or lack the value or key that their declaration needs: {empty}"
+            )))?;
         }
         if *failed > MAX_SHOWN_ERRORS {
             worker.send(Event::Warning(format!("failures in all, each of which gave NULL or left out its row: {failed}")))?;

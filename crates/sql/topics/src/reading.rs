@@ -64,6 +64,10 @@ impl<'a> Record<'a> {
         if part == Part::Key { self.key } else { self.value }
     }
 
+    pub(crate) fn schema_id_header(&self, part: Part) -> Option<&'a [u8]> {
+        self.headers.iter().rfind(|header| header.key == part.header().as_bytes())?.value.as_deref()
+    }
+
     pub(crate) fn size(&self) -> usize {
         self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len)
     }
@@ -83,6 +87,10 @@ struct BufferedRecord {
     headers: Vec<RecordHeader>,
 }
 
+fn header_bytes(headers: &[RecordHeader]) -> usize {
+    headers.iter().map(|header| size_of::<RecordHeader>() + header.key.len() + header.value.as_ref().map_or(0, Bytes::len)).sum()
+}
+
 struct PartitionBuffer {
     partition: TopicPartition,
     topic: Arc<str>,
@@ -91,6 +99,7 @@ struct PartitionBuffer {
     bytes: Vec<u8>,
     /// The position of the first buffered record in `bytes`.
     front: usize,
+    header_bytes: usize,
     position: i64,
     is_paused: bool,
 }
@@ -104,6 +113,23 @@ impl PartitionBuffer {
         self.waiting.is_empty() && !self.is_fetched()
     }
 
+    fn size(&self) -> usize {
+        self.bytes.len() - self.front + self.header_bytes + self.waiting.len() * size_of::<BufferedRecord>()
+    }
+
+    fn record<'a>(&'a self, start: usize, slot: &'a BufferedRecord) -> Record<'a> {
+        let (key, rest) = self.bytes[start..].split_at(slot.key_bytes.unwrap_or(0));
+        Record {
+            topic: &self.topic,
+            partition: self.partition.partition,
+            offset: slot.offset,
+            timestamp: slot.timestamp,
+            key: slot.key_bytes.map(|_| key),
+            value: slot.value_bytes.map(|length| &rest[..length]),
+            headers: &slot.headers,
+        }
+    }
+
     fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool) {
         let record = &lent.record;
         let (key, value) = (record.key, record.value);
@@ -112,12 +138,19 @@ impl PartitionBuffer {
         }
         self.bytes.extend_from_slice(key.unwrap_or_default());
         self.bytes.extend_from_slice(value.unwrap_or_default());
+        let is_kept = |name: &[u8]| keeps_headers || [Part::Key, Part::Value].iter().any(|part| name == part.header().as_bytes());
+        let headers = || {
+            let kept = record.headers().filter(|(name, _)| is_kept(name));
+            kept.map(|(name, value)| RecordHeader { key: Bytes::copy_from_slice(name), value: value.map(Bytes::copy_from_slice) }).collect()
+        };
+        let headers: Vec<RecordHeader> = if record.header_count() > 0 { headers() } else { Vec::new() };
+        self.header_bytes += header_bytes(&headers);
         self.waiting.push_back(BufferedRecord {
             offset: record.offset,
             timestamp: record.timestamp,
             key_bytes: key.map(<[u8]>::len),
             value_bytes: value.map(<[u8]>::len),
-            headers: if keeps_headers && record.header_count() > 0 { record.to_record().headers } else { Vec::new() },
+            headers,
         });
     }
 }
@@ -126,6 +159,7 @@ impl PartitionBuffer {
 pub(crate) struct MergeReader<'a> {
     cluster: &'a Cluster,
     worker: &'a Worker,
+    /// Whether all headers are kept, and not only those with schema ids.
     keeps_headers: bool,
     /// Sorted by partition.
     lanes: Vec<PartitionBuffer>,
@@ -151,6 +185,7 @@ impl<'a> MergeReader<'a> {
             waiting: VecDeque::new(),
             bytes: Vec::new(),
             front: 0,
+            header_bytes: 0,
             position: span.start,
             is_paused: false,
         };
@@ -166,6 +201,7 @@ impl<'a> MergeReader<'a> {
         let index = head.0.1;
         let lane = &mut self.lanes[index];
         let slot = lane.waiting.pop_front().unwrap_or_default();
+        lane.header_bytes -= header_bytes(&slot.headers);
         let start = lane.front;
         lane.front += slot.key_bytes.unwrap_or(0) + slot.value_bytes.unwrap_or(0);
         match lane.waiting.front() {
@@ -186,23 +222,27 @@ impl<'a> MergeReader<'a> {
     /// Returns the current record, which is valid until the next fetch.
     pub(crate) fn current(&self) -> Record<'_> {
         let (index, start, slot) = &self.current;
-        let lane = &self.lanes[*index];
-        let (key, rest) = lane.bytes[*start..].split_at(slot.key_bytes.unwrap_or(0));
-        Record {
-            topic: &lane.topic,
-            partition: lane.partition.partition,
-            offset: slot.offset,
-            timestamp: slot.timestamp,
-            key: slot.key_bytes.map(|_| key),
-            value: slot.value_bytes.map(|length| &rest[..length]),
-            headers: &slot.headers,
-        }
+        self.lanes[*index].record(*start, slot)
+    }
+
+    /// Fetches up to `max_bytes` ahead, and returns the buffered records without consuming them.
+    pub(crate) fn read_ahead(&mut self, max_bytes: usize) -> anyhow::Result<impl Iterator<Item = Record<'_>>> {
+        let worker = self.worker;
+        worker.wait(self.fill(max_bytes))?;
+        self.heads.clear();
+        Ok(self.lanes.iter().flat_map(|lane| {
+            lane.waiting.iter().scan(lane.front, move |start, slot| {
+                let record = lane.record(*start, slot);
+                *start += record.size();
+                Some(record)
+            })
+        }))
     }
 
     /// Fetches until the oldest record can be determined. Returns false at the end of the scan.
     pub(crate) fn fetch(&mut self) -> anyhow::Result<bool> {
         let worker = self.worker;
-        worker.wait(self.fill())?;
+        worker.wait(self.fill(0))?;
         let head = |(index, lane): (usize, &PartitionBuffer)| lane.waiting.front().map(|slot| Reverse((slot.timestamp, index)));
         self.heads.clear();
         self.heads.extend(self.lanes.iter().enumerate().filter_map(head));
@@ -223,12 +263,16 @@ impl<'a> MergeReader<'a> {
         Ok((self.advance() || self.fetch()? && self.advance()).then(|| self.current()))
     }
 
-    async fn fill(&mut self) -> anyhow::Result<()> {
+    fn is_reading_ahead(&self, max_bytes: usize) -> bool {
+        self.lanes.iter().map(PartitionBuffer::size).sum::<usize>() < max_bytes && !self.lanes.iter().all(PartitionBuffer::is_fetched)
+    }
+
+    async fn fill(&mut self, bytes_ahead: usize) -> anyhow::Result<()> {
         // Measure idleness in polls, not wall time, because a blocked sink also stalls fetches.
         let (mut idle, limit) = (Duration::ZERO, self.cluster.admin.cluster().call_timeout());
         // A partition with a drained buffer may still be paused.
-        self.note_positions().await?;
-        while self.lanes.iter().any(PartitionBuffer::is_stalled) {
+        self.note_positions(bytes_ahead).await?;
+        while self.lanes.iter().any(PartitionBuffer::is_stalled) || self.is_reading_ahead(bytes_ahead) {
             let (lanes, keeps_headers, mut index) = (&mut self.lanes, self.keeps_headers, 0);
             let visit = |lent: &LentRecord<'_>| {
                 if lanes[index].partition != *lent.topic_partition {
@@ -240,7 +284,7 @@ impl<'a> MergeReader<'a> {
                 }
             };
             self.cluster.consumer.poll_visit(POLL_TIMEOUT, visit).await?;
-            idle = if self.note_positions().await? { Duration::ZERO } else { idle + POLL_TIMEOUT };
+            idle = if self.note_positions(bytes_ahead).await? { Duration::ZERO } else { idle + POLL_TIMEOUT };
             if idle > limit {
                 bail!("the brokers have sent no record for {} ms", limit.as_millis());
             }
@@ -249,13 +293,13 @@ impl<'a> MergeReader<'a> {
     }
 
     /// Pauses partitions with full buffers. Returns whether any position advanced.
-    async fn note_positions(&mut self) -> anyhow::Result<bool> {
+    async fn note_positions(&mut self, bytes_ahead: usize) -> anyhow::Result<bool> {
+        let is_reading_ahead = self.is_reading_ahead(bytes_ahead);
         let (consumer, mut has_moved) = (&self.cluster.consumer, false);
         for lane in self.lanes.iter_mut().filter(|lane| !lane.is_fetched()) {
             let position = consumer.position(&lane.partition).await?;
             has_moved |= std::mem::replace(&mut lane.position, position) != position;
-            let pauses =
-                lane.is_fetched() || lane.bytes.len() - lane.front + lane.waiting.len() * size_of::<BufferedRecord>() >= MAX_WAITING_BYTES;
+            let pauses = lane.is_fetched() || lane.size() >= MAX_WAITING_BYTES && !is_reading_ahead;
             match (std::mem::replace(&mut lane.is_paused, pauses), pauses) {
                 (false, true) => consumer.pause(std::slice::from_ref(&lane.partition))?,
                 (true, false) => consumer.resume(std::slice::from_ref(&lane.partition))?,

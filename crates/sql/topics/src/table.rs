@@ -15,6 +15,8 @@ use crate::reading::{MergeReader, Record};
 use crate::run::QueryContext;
 
 const MAX_SCHEMA_REVISIONS: usize = 50;
+/// The limit on inferences that change nothing, as after a corrupt record.
+const MAX_FUTILE_GUESSES: usize = 1_000;
 
 pub(crate) enum Columns {
     Declared(Arc<Source>),
@@ -29,6 +31,7 @@ pub(crate) struct Table {
     /// How many records the last search has read.
     searched: u64,
     guesses: usize,
+    futile_guesses: usize,
 }
 
 /// When to stop sampling, unless the records end first.
@@ -36,7 +39,6 @@ pub(crate) enum SamplingStop {
     /// Once the schema has changed and this many records have been read.
     Change(u64),
     Records(u64),
-    Bytes(usize),
 }
 
 impl Table {
@@ -45,7 +47,7 @@ impl Table {
             Columns::Guessed(offer) => offer.is_whole,
             Columns::Declared(_) => true,
         };
-        Table { columns, snapshot, is_searched, searched: 0, guesses: 0 }
+        Table { columns, snapshot, is_searched, searched: 0, guesses: 0, futile_guesses: 0 }
     }
 
     pub(crate) fn source(&self) -> &Arc<Source> {
@@ -65,7 +67,7 @@ impl Table {
 
     /// Returns whether a record outside the sample could change the columns.
     pub(crate) fn may_change(&self) -> bool {
-        self.offer().is_some_and(|offer| !offer.is_whole && !offer.source.value_format.format.uses_registry())
+        self.offer().is_some_and(|offer| !offer.is_whole)
     }
 
     /// Returns the offsets to scan. Timestamps may be out of order, so their upper bound is unused.
@@ -92,17 +94,34 @@ impl Table {
     /// Adds a record's key and/or value to the sample. Returns whether the schema changed.
     pub(crate) fn widen(&mut self, parts: [bool; 2], record: &Record<'_>, run: &QueryContext<'_>) -> bool {
         let Columns::Guessed(offer) = &mut self.columns else { return false };
-        if self.guesses >= MAX_SCHEMA_REVISIONS || !add_to_sample(offer, parts, record) {
+        if self.guesses >= MAX_SCHEMA_REVISIONS || self.futile_guesses >= MAX_FUTILE_GUESSES || !add_to_sample(offer, parts, record) {
             return false;
         }
-        self.guesses += 1;
-        offer.reinfer_schema(run.registry()).unwrap_or(false)
+        let has_changed = offer.reinfer_schema(run).unwrap_or(false);
+        self.guesses += usize::from(has_changed);
+        self.futile_guesses += usize::from(!has_changed);
+        has_changed
+    }
+
+    /// Widens the columns for the records that `decoder` cannot read whole.
+    pub(crate) fn widen_for_all<'r>(
+        &mut self,
+        records: impl Iterator<Item = Record<'r>>,
+        decoder: &mut Decoder,
+        run: &QueryContext<'_>,
+    ) -> anyhow::Result<bool> {
+        let Columns::Guessed(offer) = &mut self.columns else { return Ok(false) };
+        let mut row = Vec::new();
+        for record in records {
+            decoder.read(&record, &mut row)?;
+            add_to_sample(offer, decoder.take_unknown_data().parts, &record);
+        }
+        Ok(offer.reinfer_schema(run)?)
     }
 
     /// Reads the topic until a referenced column changes. Returns whether one did.
     pub(crate) fn search(&mut self, interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<bool> {
-        // A registered schema already lists all value columns.
-        if self.is_searched || !self.may_change() && !interest.names("ROWKEY") {
+        if self.is_searched {
             return Ok(false);
         }
         let mut reading = run.read(&self.snapshot.spans, false)?;
@@ -121,7 +140,7 @@ impl Table {
         until: SamplingStop,
         run: &QueryContext<'_>,
     ) -> anyhow::Result<bool> {
-        let (mut has_changed, mut bytes, mut row, mut decoder) = (false, 0, Vec::new(), None);
+        let (mut has_changed, mut row, mut decoder) = (false, Vec::new(), None);
         loop {
             let mut current = match decoder.take() {
                 Some(current) => current,
@@ -130,7 +149,8 @@ impl Table {
                         interest.has_star || interest.names(&column.name) || scanned.iter().any(|own| own.name == column.name)
                     };
                     let layout = self.layout();
-                    let columns = layout.to_engine_table().columns;
+                    let mut columns = layout.to_engine_table().columns;
+                    columns.truncate(layout.source.schema.columns.len());
                     Decoder::new(&layout, &Vec::from_iter((0..columns.len()).filter(|place| is_wanted(&columns[*place]))), interest, run)?
                 }
             };
@@ -142,22 +162,34 @@ impl Table {
                 current.read(&record, &mut row)?;
                 let parts = current.take_unknown_data().parts;
                 add_to_sample(offer, [parts[0], parts[1] || takes_all], &record);
-                bytes += record.size();
             }
-            match offer.reinfer_schema(run.registry())? {
+            match offer.reinfer_schema(run)? {
                 true => has_changed = true,
                 false => decoder = Some(current),
             }
             let is_enough = match until {
                 SamplingStop::Change(count) => has_changed && reading.count >= count,
                 SamplingStop::Records(count) => reading.count >= count,
-                SamplingStop::Bytes(count) => bytes >= count,
             };
             if is_enough || !reading.fetch()? {
                 return Ok(has_changed);
             }
         }
     }
+}
+
+/// Adds the aliases that a rejected query names. Returns whether there are any. A valid query gets
+/// none, so they cannot change its meaning.
+pub(crate) fn add_aliases(tables: &mut [Table], interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<bool> {
+    let mut has_any = false;
+    for table in tables {
+        if let Columns::Guessed(offer) = &mut table.columns
+            && offer.add_aliases(interest, run)?
+        {
+            (has_any, table.is_searched) = (true, false);
+        }
+    }
+    Ok(has_any)
 }
 
 fn add_to_sample(offer: &mut InferredTopic, parts: [bool; 2], record: &Record<'_>) -> bool {

@@ -87,6 +87,7 @@ impl Topology {
         let (key, value) = (require_format(&mut builder, key, &place), require_format(&mut builder, value, &place));
         let described = describe_input(&mut builder, &topic, key.shape);
         let input = builder.input(described, global);
+        builder.inputs[input].source.framing = topic.framing;
         if let Some(preview) = topic.preview {
             builder.inputs[input].source.time.get_or_insert_with(|| Box::new(move |record, key, value| Ok(preview(key, value, record))));
         }

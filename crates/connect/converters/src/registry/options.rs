@@ -126,6 +126,5 @@ pub(super) fn read(config: &Config) -> Options {
         optional_for_nonrequired: is("use.optional.for.nonrequired", "true"),
         validates: is("json.fail.invalid.schema", "true"),
         numeric_decimals: is("decimal.format", "NUMERIC"),
-        rejects_trailing_bytes: false,
     }
 }

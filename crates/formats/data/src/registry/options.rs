@@ -15,6 +15,4 @@ pub struct Options {
     pub optional_for_nonrequired: bool,
     pub validates: bool,
     pub numeric_decimals: bool,
-    /// Reject trailing bytes after an Avro value. Java's readers ignore them.
-    pub rejects_trailing_bytes: bool,
 }

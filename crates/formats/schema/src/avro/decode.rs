@@ -12,12 +12,13 @@ use super::{syntax, text, union};
 use crate::fault::Fault;
 use crate::limits::{self, AVRO_DEPTH};
 
-pub(super) fn decode(plan: &CodecPlan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
+/// Decodes a value of the type `id`.
+pub(super) fn decode(plan: &CodecPlan, id: Id, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
     let (start, limit) = (out.len(), limits::avro_converted_bytes(bytes.len()));
     // Each item prints at least two bytes, so at most `limit / 2` items can fit.
     let input = Input::new(bytes, limit / 2);
     let mut decoder = Decoder { plan, input, out, start, limit, depth: 0, map_order: MapOrder::default() };
-    let root = &plan.types[plan.types.root];
+    let root = &plan.types[id];
     match &root.kind {
         _ if plan.types.is_bare() => decoder.input.fixed(bytes.len()).map(|bytes| decoder.bytes(root, bytes))?,
         // Confluent's consumer prints a top-level union without its branch name.
@@ -25,7 +26,7 @@ pub(super) fn decode(plan: &CodecPlan, bytes: &[u8], out: &mut Vec<u8>) -> Resul
             let position = decoder.input.branch(branches.len())?;
             decoder.value(branches[position])?;
         }
-        _ => decoder.value(plan.types.root)?,
+        _ => decoder.value(id)?,
     }
     decoder.input.finish()
 }
@@ -118,7 +119,11 @@ impl<'a> Decoder<'a> {
         }
         self.value(branch)?;
         if self.plan.is_plain {
-            if self.plan.is_bare || !self.needs_name(id, branches, position, start) {
+            let is_tagged = match self.plan.is_for_sql {
+                true => branches.iter().any(|&other| other != branch && !matches!(self.plan.types[other].kind, Kind::Null)),
+                false => !self.plan.is_bare && self.needs_name(id, branches, position, start),
+            };
+            if !is_tagged {
                 return Ok(());
             }
             self.out.extend_from_slice(name);
@@ -202,6 +207,7 @@ impl<'a> Decoder<'a> {
         match self.plan.is_plain && node.logical.is_some_and(|logical| logical.write_bytes(bytes, self.out)) {
             true => {}
             false if self.plan.marks_bytes => text::string(self.out, &crate::model::to_marked_string(bytes)),
+            false if self.plan.is_for_sql => ottla_java::json::base64(self.out, bytes),
             false => text::latin1(self.out, bytes),
         }
     }

@@ -52,7 +52,7 @@ use self::plan::CodecPlan;
 use self::printer::PrintStyle;
 pub use self::resolver::{ExtraFields, Resolver};
 pub use self::syntax::Json;
-use self::types::{Kind, Types};
+use self::types::{Field, Kind, Types};
 use crate::compatibility::Policy;
 pub use crate::fault::Fault;
 use crate::model::{Codec, CodecError, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
@@ -66,6 +66,17 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
 /// Returns the types of an Avro schema and its dependencies, or `None` for other formats.
 pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
     schema.downcast::<AvroSchema>().map(|schema| &schema.types)
+}
+
+/// Returns a function that prints a field's default as a codec with these options prints its value.
+pub fn default_printer(types: &Arc<Types>, options: &CodecOptions) -> impl Fn(&Field) -> Option<String> + use<> {
+    let plan = CodecPlan::new(Arc::clone(types), options);
+    move |field| {
+        let (mut bytes, mut json) = (Vec::new(), Vec::new());
+        write_default(&plan.types, field.id, field.default.as_ref()?, 0, &mut bytes).0.ok()?;
+        decode::decode(&plan, field.id, &bytes, &mut json).ok()?;
+        String::from_utf8(json).ok()
+    }
 }
 
 /// Strips comments from schema text. Returns `None` if the rest is not valid JSON.
@@ -128,7 +139,7 @@ impl Schema for AvroSchema {
 
 impl Codec for CodecPlan {
     fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        decode::decode(self, bytes, out).map_err(|fault| fault.with_path(&self.types))
+        decode::decode(self, self.types.root, bytes, out).map_err(|fault| fault.with_path(&self.types))
     }
 
     fn validate(&self, _message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {

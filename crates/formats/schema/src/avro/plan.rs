@@ -14,6 +14,7 @@ pub(super) struct CodecPlan {
     /// Whether unions are always decoded without the branch name, even if that is ambiguous.
     pub(super) is_bare: bool,
     pub(super) marks_bytes: bool,
+    pub(super) is_for_sql: bool,
     /// The precomputed data for each type, indexed by type id.
     pub(super) prepared: Vec<TypePlan>,
 }
@@ -44,6 +45,7 @@ impl CodecPlan {
             is_plain: options.plain_json || options.bare_values,
             is_bare: options.bare_values,
             marks_bytes: options.marks_bytes,
+            is_for_sql: options.for_sql,
             prepared,
         }
     }

@@ -138,7 +138,7 @@ pub struct NamedType {
 impl NamedType {
     /// Returns the aliases in Java's format. If the type has a namespace, null-namespace aliases
     /// get a leading dot, so they never match a writer's name.
-    pub(super) fn listed_aliases(&self) -> impl Iterator<Item = String> {
+    pub fn listed_aliases(&self) -> impl Iterator<Item = String> {
         let dot = if self.name.namespace().is_some() { "." } else { "" };
         self.aliases.iter().map(move |alias| if alias.namespace().is_some() { alias.0.clone() } else { format!("{dot}{}", alias.0) })
     }
@@ -186,7 +186,7 @@ pub struct Field {
     pub default: Option<Json<'static>>,
     /// The field's sort order, or `None` for ascending (the default).
     pub(super) order: Option<&'static str>,
-    pub(super) aliases: Vec<String>,
+    pub aliases: Vec<String>,
     pub(super) properties: Properties,
 }
 

@@ -12,7 +12,7 @@ use ottla_schema::{CodecOptions, Schema};
 use ottla_wire::protocol::batch::RecordHeader;
 
 use self::file::FileReader;
-use self::reader::Reader;
+pub use self::reader::Reader;
 use crate::error::{BoxedFuture, Result, SerdesError};
 use crate::notices::Notices;
 use crate::registry::Registry;

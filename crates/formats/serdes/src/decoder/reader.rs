@@ -11,24 +11,35 @@ use crate::error::{Result, invalid_record, invalid_schema};
 use crate::notices::Notices;
 use crate::wire::{FIRST_MESSAGE, Framed, SchemaId};
 
-pub(super) struct Reader {
+pub struct Reader {
     pub(super) schema_type: SchemaType,
     codec: Box<dyn Codec>,
     pub(super) messages: ProtobufMessages,
 }
 
 impl Reader {
-    pub(super) fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Reader> {
+    pub fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Reader> {
         let codec = schema.codec(options).map_err(invalid_schema)?;
         Ok(Reader { schema_type: schema.schema_type(), codec, messages: ProtobufMessages::from_schema(schema) })
     }
 
     /// Decodes a record that was written with this schema.
-    pub(super) fn framed(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+    pub fn framed(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         match self.schema_type {
             SchemaType::Protobuf => self.messages.read(framed, notices, |path, data| self.read(Some(framed.id), path, data, out)),
             _ => self.read(Some(framed.id), &[], framed.data(), out),
         }
+    }
+
+    /// Returns the full name of a record's Protobuf message, or `None` for other formats.
+    pub fn message_name(&self, framed: &Framed<'_>) -> Option<&str> {
+        let (first, mut buffer) = (self.messages.names.get(FIRST_MESSAGE)?, [0; limits::DEPTH]);
+        let stated = framed.message(&mut buffer).ok().and_then(|(path, _)| self.messages.names.get(path));
+        Some(stated.unwrap_or(first))
+    }
+
+    pub fn message_indexes(&self, name: &str) -> Option<&[i32]> {
+        self.messages.names.iter().find(|(_, own)| *own == name).map(|(path, _)| &path[..])
     }
 
     pub(super) fn read(&self, id: Option<SchemaId>, path: &[i32], data: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {

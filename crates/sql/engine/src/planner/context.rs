@@ -73,12 +73,7 @@ impl<'a> Context<'a> {
 
     /// The layout of an internal topic or a store for the keys and rows of `schema`.
     pub(crate) fn internal(&self, name: &str, schema: &LogicalSchema, key: &KeyFormat, value: &FormatSpec) -> SqlResult<Channel> {
-        let own = |spec: &FormatSpec| FormatSpec {
-            is_strict: false,
-            is_internal: true,
-            renamed: Default::default(),
-            ..spec.clone().without(property::SCHEMA_ID)
-        };
+        let own = |spec: &FormatSpec| FormatSpec { is_strict: false, is_internal: true, ..spec.clone().without(property::SCHEMA_ID) };
         let (key_format, value_format) = (own(&key.spec), own(value).with_wrapping(None));
         let mut schema = schema.clone();
         if key_format.format == Format::Protobuf && schema.key().count() == 1 {

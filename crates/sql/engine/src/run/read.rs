@@ -1,5 +1,6 @@
 //! Reads the records of a source, with only the columns that the query uses.
 
+use ottla_sql_formats::{Format, Part};
 use ottla_sql_language::ast::SourceKind;
 use ottla_streams::{RecordContext, Topic, Topology};
 
@@ -25,6 +26,10 @@ pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool],
         records::key_format(channel, Some(log)).nullable(),
         value.nullable(),
     );
+    // A schema id in a header has the bytes of a prefix. Results are serialized anew and must not
+    // name that schema, except in the KAFKA format, which can copy the bytes.
+    let id_header = |part: Part, format: Format| (format != Format::Kafka).then(|| (part.header(), format.uses_registry()));
+    topic = topic.framing_headers([id_header(Part::Key, source.key_format.format), id_header(Part::Value, source.value_format.format)]);
 
     let clock = reading.time.clone().map(|column| TimestampExtractor { column, is_table: source.kind == SourceKind::Table });
     let reads_time = used.get(decoded.len() + source.schema.headers().count()) == Some(&true);

@@ -1,4 +1,5 @@
 //! Decodes only the needed columns of inferred JSON, without a tree. The rest is only validated.
+//! Records with a schema are converted to JSON first.
 //!
 //! Invariant: a record that would change a needed field's type yields a [`SchemaDrift`].
 
@@ -8,13 +9,15 @@ use std::sync::Arc;
 use ottla_data::json::{DIALECT, decode_text};
 use ottla_java::json::{Json, Parser, SyntaxError};
 use ottla_serdes::internal::Part;
-use ottla_sql_language::{Entries, Value, is_system_column};
+use ottla_sql_language::{Entries, SqlType, Value, is_system_column};
+use ottla_wire::protocol::batch::RecordHeader;
 
 use super::SchemaGuess;
 use super::sample::json_text;
-use super::shape::{DATE_LENGTH, InferredType, Member, StringContent, fits_decimal};
 use crate::decimals;
+use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
+use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, declared_value, fits_decimal, is_truncated};
 use crate::json::{as_json, exact_double, skip};
 use crate::layout::java_map;
 
@@ -48,18 +51,23 @@ pub struct SchemaDrift {
     pub record_mismatch: Option<String>,
     /// A JSON field that is missing from the inferred columns.
     pub member: Option<String>,
-    /// A string column contained a number for the first time.
-    pub has_number: bool,
+    /// A field whose time lost its digits after the milliseconds.
+    pub truncated: Option<String>,
+    /// The record is the first with its schema, or with a number in a string column.
+    pub is_new: bool,
 }
 
 impl SchemaDrift {
     pub fn is_none(&self) -> bool {
-        self.record_mismatch.is_none() && self.member.is_none() && !self.has_number
+        self.record_mismatch.is_none() && self.member.is_none() && self.truncated.is_none() && !self.is_new
     }
 }
 
 pub struct Projection {
     part: Part,
+    schemas: Option<TopicSchemas>,
+    /// The current record as JSON, if it has a schema.
+    json: Vec<u8>,
     root: Root,
     /// The indexes of the columns to decode.
     wanted: Vec<usize>,
@@ -84,19 +92,22 @@ struct Fields {
     /// Each field name as spelled in the records, with a decoder if the query uses the field.
     list: Vec<(Box<str>, Option<Node>)>,
     places: HashMap<Box<str>, usize>,
+    /// For schemas that spell a field in another case.
+    upper_places: HashMap<String, usize>,
     /// Whether the query uses the whole object rather than individual fields.
     is_whole: bool,
 }
 
 struct Context {
     interest: UsedFields,
+    has_schemas: bool,
     is_time: fn(&str) -> bool,
     texts: Vec<Option<Arc<str>>>,
     surprise: SchemaDrift,
 }
 
 impl Projection {
-    /// `guess` must be a JSON schema guess, and `used` must have one flag per column.
+    /// `guess` must not have the KAFKA format, and `used` must have one flag per column.
     pub fn new(guess: &SchemaGuess, used: &[bool], interest: &UsedFields, is_time: fn(&str) -> bool) -> Projection {
         let node = |place: usize| {
             let name = &guess.columns[place].name;
@@ -106,21 +117,42 @@ impl Projection {
             true => Root::Bare(guess.columns[0].name.to_string(), node(0)),
             false => Root::Columns(Fields::new(&guess.members, interest.has_star, |place, _| node(place))),
         };
-        let context =
-            Context { interest: interest.clone(), is_time, texts: vec![None; INTERNED_STRINGS], surprise: SchemaDrift::default() };
-        Projection { part: guess.part, root, wanted: (0..used.len()).filter(|place| used[*place]).collect(), context }
+        let context = Context {
+            interest: interest.clone(),
+            has_schemas: guess.schemas.is_some(),
+            is_time,
+            texts: vec![None; INTERNED_STRINGS],
+            surprise: SchemaDrift::default(),
+        };
+        Projection {
+            part: guess.part,
+            schemas: guess.schemas.clone(),
+            json: Vec::new(),
+            root,
+            wanted: (0..used.len()).filter(|place| used[*place]).collect(),
+            context,
+        }
     }
 
     /// Fills the needed columns of `row`, which has a slot for every column.
-    pub fn read(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<SchemaDrift, RecordError> {
+    pub fn read(&mut self, headers: &[RecordHeader], bytes: &[u8], row: &mut [Value]) -> Result<SchemaDrift, RecordError> {
         self.wanted.iter().for_each(|place| row[*place] = Value::Null);
-        let outcome = self.read_root(bytes, row);
+        let outcome = match self.schemas.as_mut().and_then(|schemas| Some((schemas, parse_frame(self.part, headers, bytes)?))) {
+            Some((schemas, frame)) => {
+                self.context.surprise.is_new = schemas.decode(&frame, &mut self.json)?;
+                // Unlike in a plain key, digits are a number here.
+                if self.json == b"null" { Ok(()) } else { self.root.read(Part::Value, &self.json, row, &mut self.context) }
+            }
+            None => self.root.read(self.part, bytes, row, &mut self.context),
+        };
         let surprise = std::mem::take(&mut self.context.surprise);
         outcome.map(|()| surprise)
     }
+}
 
-    fn read_root(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<(), RecordError> {
-        match &mut self.root {
+impl Root {
+    fn read(&mut self, part: Part, bytes: &[u8], row: &mut [Value], context: &mut Context) -> Result<(), RecordError> {
+        match self {
             Root::Columns(_) if bytes.starts_with(&[0, 0]) => {
                 Err(RecordError::bad_record("The record appears to use the Schema Registry wire format"))
             }
@@ -130,13 +162,12 @@ impl Projection {
                 if parser.peek() != Some(b'{') {
                     return Err(RecordError::bad_record("It is not a JSON object"));
                 }
-                fields.read(&mut parser, 0, row, &mut self.context).and_then(|()| parser.end()).map_err(RecordError::bad_record)
+                fields.read(&mut parser, 0, row, context).and_then(|()| parser.end()).map_err(RecordError::bad_record)
             }
             Root::Bare(name, node) => {
-                let mut parser =
-                    Parser::new(json_text(self.part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?, DIALECT);
+                let mut parser = Parser::new(json_text(part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?, DIALECT);
                 let read = match node {
-                    Some(node) => node.read(&mut parser, 0, name, &mut self.context).map(|value| row[0] = value),
+                    Some(node) => node.read(&mut parser, 0, name, context).map(|value| row[0] = value),
                     None => skip(&mut parser, 0),
                 };
                 read.and_then(|()| parser.end()).map_err(RecordError::bad_record)
@@ -153,7 +184,13 @@ impl Fields {
     fn new(members: &[Member], is_whole: bool, node: impl Fn(usize, &Member) -> Option<Node>) -> Fields {
         let list: Vec<(Box<str>, _)> =
             members.iter().enumerate().map(|(place, member)| (member.spelling.as_str().into(), node(place, member))).collect();
-        Fields { places: list.iter().enumerate().map(|(place, (spelling, _))| (spelling.clone(), place)).collect(), list, is_whole }
+        let upper_places = members.iter().map(|member| member.spelling.to_uppercase()).zip(0..).collect();
+        Fields {
+            upper_places,
+            places: list.iter().enumerate().map(|(place, (spelling, _))| (spelling.clone(), place)).collect(),
+            list,
+            is_whole,
+        }
     }
 
     fn read(&mut self, parser: &mut Parser<'_>, depth: usize, values: &mut [Value], context: &mut Context) -> Result<(), SyntaxError> {
@@ -164,7 +201,7 @@ impl Fields {
             // Try the expected position before hashing: field order rarely varies between records.
             let place = match self.list.get(expected) {
                 Some((spelling, _)) if **spelling == *name => Some(expected),
-                _ => self.places.get(&*name).copied(),
+                _ => self.places.get(&*name).or_else(|| context.has_schemas.then(|| self.upper_places.get(&name.to_uppercase()))?).copied(),
             };
             match place {
                 Some(place) => {
@@ -226,7 +263,7 @@ impl Node {
                     entries.insert(Value::from(&*parser.name()?), value.read(parser, depth + 1, name, context)?);
                     is_closed = parser.closes(b'}')?;
                 }
-                Ok(java_map(entries, true))
+                Ok(java_map(entries, !context.has_schemas))
             }
             (node, first) => {
                 if matches!(first, Some(b'{' | b'[')) {
@@ -235,12 +272,12 @@ impl Node {
                     skip(&mut Parser::new(parser.rest(), DIALECT), depth)?;
                 }
                 let json = parser.value()?;
-                Ok(node.value(&json, context).unwrap_or_else(|| context.record_mismatch(name)))
+                Ok(node.value(&json, name, context).unwrap_or_else(|| context.record_mismatch(name)))
             }
         }
     }
 
-    fn value(&mut self, json: &Json<'_>, context: &mut Context) -> Option<Value> {
+    fn value(&mut self, json: &Json<'_>, name: &str, context: &mut Context) -> Option<Value> {
         match (self, json) {
             (_, Json::Null) => Some(Value::Null),
             (Node::Scalar(InferredType::BigInt), _) => json.as_long().map(Value::BigInt),
@@ -248,7 +285,13 @@ impl Node {
             (Node::Scalar(InferredType::Double), _) => {
                 exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number }))
             }
-            (Node::Scalar(InferredType::Text(_)), Json::String(text)) => Some(context.text(text)),
+            (Node::Scalar(InferredType::Text(_) | InferredType::Declared(SqlType::String)), Json::String(text)) => Some(context.text(text)),
+            (Node::Scalar(InferredType::Declared(sql_type)), _) => {
+                if is_truncated(json, sql_type) {
+                    context.surprise.truncated = Some(name.to_owned());
+                }
+                declared_value(json, sql_type)
+            }
             (Node::Scalar(InferredType::Dates), Json::String(text)) if text.len() <= DATE_LENGTH && (context.is_time)(text) => {
                 Some(context.text(text))
             }
@@ -257,7 +300,7 @@ impl Node {
             (Node::Scalar(InferredType::Decimal), Json::Number(text)) if fits_decimal(text) => decimals::parse(text).ok().map(Value::from),
             (Node::Scalar(InferredType::Text(mixture)), _) => {
                 if matches!(json, Json::Number(_)) && *mixture != StringContent::Numbers {
-                    (*mixture, context.surprise.has_number) = (StringContent::Numbers, true);
+                    (*mixture, context.surprise.is_new) = (StringContent::Numbers, true);
                 }
                 Some(as_json(json).into())
             }

@@ -1,30 +1,34 @@
 //! Summarizes keys or values in bounded memory, and infers the columns of schemaless records.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 
 use ottla_java::json::Json;
-use ottla_serdes::internal::{Framed, Part, SchemaId};
+use ottla_serdes::internal::Part;
 use ottla_sql_language::{Column, Namespace, SqlType, is_system_column};
+use ottla_wire::protocol::batch::RecordHeader;
 
 use super::SchemaGuess;
-use super::shape::{InferenceRules, InferredType, Member, Shape, StringContent};
+use super::shape::{InferenceRules, Shape};
+use crate::declared::{TopicSchemas, parse_frame};
 use crate::format::{Format, FormatSpec, Wrapping};
+use crate::inferred_type::{InferredType, Member, StringContent};
 
 /// Members first seen after this many columns are left out.
-const MAX_COLUMNS: usize = 1_000;
+pub(super) const MAX_COLUMNS: usize = 1_000;
 /// The limit on the fields of all nested objects together.
 const MAX_INNER_FIELDS: usize = 100_000;
-/// The number of recent records with a schema id that are kept.
-const MAX_FRAMED_RECORDS: usize = 32;
 /// Up to one in this many records may be an outlier.
 const OUTLIER_RATIO: u64 = 20;
 
 pub struct Sample {
     pub(super) part: Part,
     pub(super) counts: RecordCounts,
-    pub(super) frames: VecDeque<Vec<u8>>,
-    shape: Shape,
-    rules: InferenceRules,
+    /// The records with a schema id that have not been decoded yet.
+    pub(super) frames: Vec<(Vec<RecordHeader>, Vec<u8>)>,
+    pub(super) schemas: Option<TopicSchemas>,
+    /// The values that no schema describes.
+    pub(super) shape: Shape,
+    pub(super) rules: InferenceRules,
     /// The delimiter and field count of the first text record.
     first_line: Option<(char, usize)>,
 }
@@ -39,8 +43,8 @@ pub(super) struct RecordCounts {
     zeros: u64,
     texts: u64,
     like_first_line: u64,
-    documents: u64,
-    objects: u64,
+    pub(super) documents: u64,
+    pub(super) objects: u64,
     numbers: u64,
 }
 
@@ -48,7 +52,15 @@ impl Sample {
     /// `is_time` recognizes strings that are timestamps.
     pub fn new(part: Part, is_time: fn(&str) -> bool) -> Sample {
         let rules = InferenceRules { is_time, room: MAX_INNER_FIELDS };
-        Sample { part, counts: RecordCounts::default(), frames: VecDeque::new(), shape: Shape::default(), rules, first_line: None }
+        Sample {
+            part,
+            counts: RecordCounts::default(),
+            frames: Vec::new(),
+            schemas: None,
+            shape: Shape::default(),
+            rules,
+            first_line: None,
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -56,13 +68,14 @@ impl Sample {
     }
 
     /// Whether most records carry a schema id.
-    pub fn is_framed(&self) -> bool {
+    pub(super) fn is_framed(&self) -> bool {
         self.counts.framed * 2 > self.counts.all
     }
 
     /// Adds a non-null key or value to the sample. Blank values are ignored.
-    pub fn add(&mut self, bytes: &[u8]) {
-        if self.part == Part::Value && is_blank(bytes) {
+    pub fn add(&mut self, headers: &[RecordHeader], bytes: &[u8]) {
+        let is_framed = parse_frame(self.part, headers, bytes).is_some();
+        if self.part == Part::Value && is_blank(bytes) && !is_framed {
             return;
         }
         let counts = &mut self.counts;
@@ -72,11 +85,20 @@ impl Sample {
         counts.doubles += u64::from(is_double(bytes));
         counts.zeros += u64::from(bytes == [0; 8]);
         counts.texts += u64::from(text(bytes).is_some());
-        if parse_frame(self.part, bytes).is_some() {
+        if is_framed {
             counts.framed += 1;
-            self.frames.drain(..self.frames.len().saturating_sub(MAX_FRAMED_RECORDS - 1));
-            self.frames.push_back(bytes.to_vec());
+            self.frames.push((headers.to_vec(), bytes.to_vec()));
+        } else {
+            self.add_plain(bytes);
         }
+    }
+
+    /// Adds the aliases among these uppercased names to the next guess. False if it has no schema.
+    pub fn request_aliases(&mut self, names: &BTreeSet<String>) -> bool {
+        self.schemas.as_mut().map(|schemas| schemas.requested.clone_from(names)).is_some()
+    }
+
+    pub(super) fn add_plain(&mut self, bytes: &[u8]) {
         match parse_document(self.part, bytes) {
             Some(node) => self.add_document(&node),
             None => self.add_line(bytes),
@@ -107,11 +129,6 @@ impl Sample {
         self.first_line.filter(|(_, count)| *count > 1 && self.is_usual(self.counts.like_first_line))
     }
 
-    /// Returns the JSON members that cannot be columns because their names are reserved.
-    pub fn hidden_members(&self) -> Vec<String> {
-        self.shape.members(0, true).into_iter().map(|member| member.spelling).filter(|name| is_system_column(name)).collect()
-    }
-
     fn is_usual(&self, count: u64) -> bool {
         (self.counts.all - count) * OUTLIER_RATIO <= self.counts.all
     }
@@ -122,10 +139,9 @@ impl Sample {
             return if is_value { self.bare(Format::Kafka, InferredType::Unknown) } else { self.build_guess(Format::Kafka, Vec::new()) };
         }
         if counts.objects * 2 > counts.all {
-            let mut members = self.shape.members(0, true);
-            members.retain(|member| !is_system_column(&member.name));
-            if !members.is_empty() {
-                return self.build_guess(Format::Json, members);
+            let guess = self.build_guess(Format::Json, self.shape.members(0, true));
+            if !guess.members.is_empty() {
+                return guess;
             }
         }
         if counts.documents == counts.all {
@@ -152,25 +168,22 @@ impl Sample {
         SchemaGuess { has_only_zeros: counts.zeros == counts.all, ..guess }
     }
 
-    fn bare(&self, format: Format, kind: InferredType) -> SchemaGuess {
+    pub(super) fn bare(&self, format: Format, kind: InferredType) -> SchemaGuess {
         let name = if self.part == Part::Key { "ROWKEY" } else { "ROWVAL" };
-        self.build_guess(format, vec![Member { name: name.into(), spelling: String::new(), kind }])
+        self.build_guess(format, vec![Member { name: name.into(), ..Member::new("", kind) }])
     }
 
-    fn build_guess(&self, format: Format, members: Vec<Member>) -> SchemaGuess {
+    pub(super) fn build_guess(&self, format: Format, mut members: Vec<Member>) -> SchemaGuess {
+        let reserved = members.extract_if(.., |member| is_system_column(&member.name)).map(|member| member.spelling).collect();
         let namespace = if self.part == Part::Key { Namespace::Key } else { Namespace::Value };
         let column = |member: &Member| Column { name: member.name.clone(), sql_type: member.kind.sql_type(), namespace: namespace.clone() };
         let (spec, columns) = (FormatSpec { is_strict: true, ..FormatSpec::new(format) }, members.iter().map(column).collect());
-        SchemaGuess { part: self.part, spec, columns, members, has_only_zeros: false }
+        SchemaGuess { part: self.part, spec, columns, members, reserved, schemas: None, has_only_zeros: false }
     }
 }
 
 pub fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(u8::is_ascii_whitespace)
-}
-
-pub(super) fn parse_frame(part: Part, bytes: &[u8]) -> Option<Framed<'_>> {
-    Framed::read(part, &[], bytes).filter(|frame| bytes.len() > 5 && matches!(frame.id, SchemaId::Id(1..0x10_0000)))
 }
 
 pub(super) fn text(bytes: &[u8]) -> Option<&str> {

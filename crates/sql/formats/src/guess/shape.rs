@@ -2,82 +2,16 @@
 //!
 //! Invariant: sample order affects only the field order, never the inferred types.
 
-use std::collections::HashMap;
-
 use indexmap::IndexMap;
-use ottla_java::json::{Json, is_integer};
-use ottla_sql_language::{Field, Name, SqlType, is_system_column};
+use ottla_java::json::Json;
 
+use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, assign_names, fits_decimal};
 use crate::json::exact_double;
 
 /// An inner object with more distinct names is treated as a map.
 const MAX_FIELDS: usize = 200;
 /// Values nested deeper become a STRING of their JSON.
 const MAX_DEPTH: usize = 16;
-/// The maximum number of digits in an inferred integer.
-const MAX_DIGITS: u32 = 38;
-pub(super) const DATE_LENGTH: usize = "2026-01-31".len();
-
-/// The narrowest type for all values at a JSON path. More specific than its [`SqlType`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InferredType {
-    /// Only NULLs were seen.
-    Unknown,
-    Boolean,
-    BigInt,
-    Decimal,
-    Double,
-    /// Strings that all parse as timestamps.
-    Times,
-    /// Strings that are all dates without a time of day.
-    Dates,
-    /// The fallback, which holds any value.
-    Text(StringContent),
-    Array(Box<InferredType>),
-    Map(Box<InferredType>),
-    /// A JSON object. The member list is empty if all sampled objects were.
-    Struct(Vec<Member>),
-}
-
-/// Whether a STRING column also holds numbers or times, so that a user may expect that type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StringContent {
-    Plain,
-    Numbers,
-    /// Most of the strings parse as timestamps.
-    Times,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// The SQL name: uppercased, unless that would cause a collision.
-    pub name: Name,
-    /// The name as spelled in the records.
-    pub spelling: String,
-    pub kind: InferredType,
-}
-
-impl InferredType {
-    pub fn sql_type(&self) -> SqlType {
-        match self {
-            InferredType::Boolean => SqlType::Boolean,
-            InferredType::BigInt => SqlType::BigInt,
-            InferredType::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
-            InferredType::Double => SqlType::Double,
-            InferredType::Unknown | InferredType::Times | InferredType::Dates | InferredType::Text(_) => SqlType::String,
-            InferredType::Array(item) => SqlType::array(item.sql_type()),
-            InferredType::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
-            InferredType::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
-            InferredType::Struct(members) => {
-                SqlType::Struct(members.iter().map(|member| Field::new(member.name.clone(), member.kind.sql_type())).collect())
-            }
-        }
-    }
-}
-
-pub(super) fn fits_decimal(number: &str) -> bool {
-    is_integer(number) && number.len() <= MAX_DIGITS as usize
-}
 
 /// Inference settings and limits shared across one sample.
 pub(super) struct InferenceRules {
@@ -244,12 +178,7 @@ impl Shape {
     /// Returns the objects' members. If `are_columns`, system column names are avoided.
     pub(super) fn members(&self, depth: usize, are_columns: bool) -> Vec<Member> {
         let Some(Objects::Members(known)) = &self.objects else { return Vec::new() };
-        let mut spellings = HashMap::<String, usize>::new();
-        known.keys().for_each(|name| *spellings.entry(name.to_uppercase()).or_default() += 1);
-        let member = |(spelling, shape): (&String, &Shape)| {
-            let upper = Some(spelling.to_uppercase()).filter(|upper| spellings[upper] == 1 && !(are_columns && is_system_column(upper)));
-            Member { name: upper.unwrap_or_else(|| spelling.clone()).into(), spelling: spelling.clone(), kind: shape.kind(depth + 1) }
-        };
-        known.iter().filter(|(name, _)| !name.is_empty()).map(member).collect()
+        let named = known.iter().filter(|(name, _)| !name.is_empty());
+        assign_names(named.map(|(spelling, shape)| Member::new(spelling, shape.kind(depth + 1))).collect(), are_columns)
     }
 }

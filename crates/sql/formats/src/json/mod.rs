@@ -14,7 +14,7 @@ use ottla_sql_language::{Column, Field, Row, Value};
 
 pub(crate) use self::cursor::skip;
 use self::read::Reader;
-pub(crate) use self::read::{as_json, exact_double};
+pub(crate) use self::read::{as_json, coerce, exact_double};
 use self::scan::{FieldUse, Scanner};
 pub use self::transcode::{RowBuffer, Transcoder};
 use crate::error::RecordError;

@@ -197,6 +197,11 @@ impl Reader {
     }
 }
 
+/// Converts a value as a declared column does.
+pub(crate) fn coerce(node: &Json<'_>, sql_type: &SqlType, is_strict: bool) -> Option<Value> {
+    Reader { is_strict }.value(node, sql_type, true).ok()
+}
+
 fn upper(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_lowercase()) { name.into() } else { name.to_uppercase().into() }
 }

@@ -20,7 +20,6 @@ pub fn options_of(spec: &FormatSpec) -> Options {
         unwraps_primitives: spec.property(property::UNWRAP_PRIMITIVES).is_some_and(|word| word.eq_ignore_ascii_case("true")),
         keeps_nulls: spec.format.schema_type() == Some(SchemaType::Json),
         numeric_decimals: true,
-        rejects_trailing_bytes: spec.is_strict,
         ..Options::default()
     }
 }

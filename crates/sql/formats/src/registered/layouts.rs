@@ -94,7 +94,6 @@ impl RegistryCodec {
         columns: &[Column],
         registry: Option<Arc<dyn SchemaRegistry>>,
     ) -> SqlResult<RegistryCodec> {
-        let columns = &spec.as_written(columns)[..];
         Ok(RegistryCodec {
             own: generate_schema(spec, columns)?,
             root: root_type(columns, spec.is_unwrapped()),
@@ -186,7 +185,7 @@ impl RowCodec for RegistryCodec {
         };
         match (self.source(&written, path), &self.plain) {
             (Err(RecordError { fault: ErrorCause::Setup, .. }), Some(plain)) => plain.read(Input { bytes: data, ..input }),
-            (Ok(source), Some(_)) if !self.spec.is_strict => {
+            (Ok(source), Some(_)) => {
                 source.read(data, input).or_else(|error| source.read(leading_value(data).ok_or(error)?.as_bytes(), input))
             }
             (source, _) => source?.read(data, input),
@@ -204,8 +203,7 @@ impl RowCodec for RegistryCodec {
 }
 
 fn parse_frame(part: Part, input: Input<'_>) -> Result<Framed<'_>, RecordError> {
-    Framed::read(part, input.headers, input.bytes)
-        .ok_or_else(|| RecordError::bad_record("Unknown magic byte! The record has no Schema Registry id"))
+    Framed::read(part, &[], input.bytes).ok_or_else(|| RecordError::bad_record("Unknown magic byte! The record has no Schema Registry id"))
 }
 
 /// Reads JSON_SR as plain JSON, ignoring the registered schema.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_data::registry::{self, Options, ValueCodec};
 use ottla_data::{SchemaRef, Value};
-use ottla_schema::protobuf::outline::{has_message, message_name};
-use ottla_schema::{CodecOptions, SchemaType, limits};
-use ottla_serdes::internal::{Frame, Framed};
+use ottla_schema::protobuf::outline::has_message;
+use ottla_schema::{CodecOptions, SchemaType};
+use ottla_serdes::internal::Frame;
 
 use crate::error::RecordError;
 use crate::registry::{SchemaRegistry, StoredSchema};
@@ -68,10 +68,6 @@ impl SchemaCodec {
         if let Some(registry) = &self.registry {
             registry.tell(&format!("with schema {}, {text}", self.id));
         }
-    }
-
-    pub(crate) fn message_of(stored: &StoredSchema, frame: &Framed<'_>) -> Option<String> {
-        message_name(&*stored.parse().ok()?, frame.message(&mut [0; limits::DEPTH]).ok()?.0)
     }
 
     /// Returns `None` if the schema allows every value.

@@ -50,7 +50,7 @@ fn columns_come_from_the_records_protobuf_message() {
     let file = "syntax = \"proto3\"; message A { int32 a = 1; } message B { string b = 1; }";
     registry.import("other", &registered::text(SchemaType::Protobuf, file), 9).unwrap();
     let sample: [&[u8]; 1] = [&[0, 0, 0, 0, 9, 2, 2, 10, 1, b'x']];
-    let found = guess("t", Part::Value, &sample, Some(&registry)).unwrap();
+    let found = guess("t", Part::Value, &sample, Some(Arc::new(registry))).unwrap();
     assert_eq!((found.spec.format, found.columns), (Format::Protobuf, columns("B STRING")));
     assert_refused(guess("t", Part::Value, &sample, None), "give the URL of the registry");
 }
@@ -60,12 +60,13 @@ fn trailing_bytes_after_avro_are_not_ignored() {
     let registry = Arc::new(MemoryRegistry::default());
     registry.import("t-key", &registered::text(SchemaType::Avro, r#""string""#), 1).unwrap();
     let (whole, longer) = (&b"\0\0\0\0\x01\x06Ada"[..], &b"\0\0\0\0\x01\x06Ada\0\0\x01\x99\0\0\0\0"[..]);
-    let guessed = |part, bytes| guess("t", part, &[bytes], Some(&*registry)).unwrap();
+    let guessed = |part, bytes| guess("t", part, &[bytes], Some(registry.clone())).unwrap();
     assert_eq!([whole, longer].map(|bytes| guessed(Part::Key, bytes).spec.format), [Format::Avro, Format::Kafka]);
     let found = guessed(Part::Value, whole);
-    let serde = Serde::new(&found.spec, Part::Value, &found.columns, Some(registry.clone())).unwrap();
-    assert_eq!(read(&serde, whole), Ok(vec!["Ada".into()]));
-    assert_refused(read(&serde, longer), "ends after 4 of 12 bytes");
+    let (mut projection, mut row) = (Projection::new(&found, &[true], &UsedFields::default(), is_time), [Value::Null]);
+    assert!(projection.read(&[], whole, &mut row).unwrap().is_none());
+    assert_eq!(row, ["Ada".into()]);
+    assert_refused(projection.read(&[], longer, &mut row), "ends after 4 of 12 bytes");
 }
 
 fn guess_from_values(records: &[impl AsRef<[u8]>]) -> SchemaGuess {
@@ -120,12 +121,12 @@ fn projection_checks_only_referenced_fields() {
     let found = guess_from_values(&[r#"{"a": {"x": 1, "y": 1}, "b": 1}"#]);
     let interest = UsedFields { names: ["A", "X", "Z"].map(String::from).into(), opened: ["A".to_owned()].into(), has_star: false };
     let (mut projection, mut row) = (Projection::new(&found, &[true, false], &interest, is_time), vec![Value::Null; 2]);
-    assert!(projection.read(br#"{"b": "s", "c": [{}], "a": {"y": "s", "w": 1, "x": 2}}"#, &mut row).unwrap().is_none());
+    assert!(projection.read(&[], br#"{"b": "s", "c": [{}], "a": {"y": "s", "w": 1, "x": 2}}"#, &mut row).unwrap().is_none());
     assert_eq!(row, [Value::structure([Value::BigInt(2), Value::Null]), Value::Null]);
-    assert!(projection.read(br#"{"a": {"x": 2.0}}"#, &mut row).unwrap().record_mismatch.is_some());
-    assert_eq!(projection.read(br#"{"a": {"z": 2}}"#, &mut row).unwrap().member.as_deref(), Some("z"));
-    assert_refused(projection.read(br#"{"b": [1,]}"#, &mut row), "invalid JSON");
-    assert_refused(projection.read(format!(r#"{{"b": {}"#, "[".repeat(100_000)).as_bytes(), &mut row), "levels");
+    assert!(projection.read(&[], br#"{"a": {"x": 2.0}}"#, &mut row).unwrap().record_mismatch.is_some());
+    assert_eq!(projection.read(&[], br#"{"a": {"z": 2}}"#, &mut row).unwrap().member.as_deref(), Some("z"));
+    assert_refused(projection.read(&[], br#"{"b": [1,]}"#, &mut row), "invalid JSON");
+    assert_refused(projection.read(&[], format!(r#"{{"b": {}"#, "[".repeat(100_000)).as_bytes(), &mut row), "levels");
 }
 
 fn any_object() -> impl Strategy<Value = String> {
@@ -149,10 +150,10 @@ proptest! {
         let mut projection = Projection::new(&found, &vec![true; found.columns.len()], &interest, is_time);
         let (serde, mut row) = (Serde::new(&found.spec, Part::Value, &found.columns, None).unwrap(), vec![Value::Null; found.columns.len()]);
         for record in &records {
-            prop_assert!(projection.read(record.as_bytes(), &mut row).unwrap().is_none());
+            prop_assert!(projection.read(&[], record.as_bytes(), &mut row).unwrap().is_none());
             prop_assert_eq!(read(&serde, record), Ok(row.clone()));
         }
-        let surprise = projection.read(next.as_bytes(), &mut row).unwrap();
+        let surprise = projection.read(&[], next.as_bytes(), &mut row).unwrap();
         records.push(next);
         let wider = guess_from_values(&records);
         prop_assert!(if surprise.is_none() { wider.columns == found.columns } else { wider != found }, "{:?}", surprise);
@@ -164,6 +165,6 @@ proptest! {
         let damaged = format!("{}{byte}{}", &record[..at], &record[at + 1..]);
         let mut projection = Projection::new(&guess_from_values(&[r#"{"a": 1}"#]), &[false], &UsedFields::default(), is_time);
         let is_object = matches!(crate::json::document(&damaged, true), Ok(ottla_java::json::Json::Object(_)));
-        prop_assert_eq!(projection.read(damaged.as_bytes(), &mut [Value::Null]).is_ok(), is_object);
+        prop_assert_eq!(projection.read(&[], damaged.as_bytes(), &mut [Value::Null]).is_ok(), is_object);
     }
 }

@@ -20,12 +20,12 @@ fn is_time(text: &str) -> bool {
 
 fn sample_of(part: Part, records: &[&[u8]]) -> Sample {
     let mut sample = Sample::new(part, is_time);
-    records.iter().for_each(|bytes| sample.add(bytes));
+    records.iter().for_each(|bytes| sample.add(&[], bytes));
     sample
 }
 
-fn guess(topic: &str, part: Part, records: &[&[u8]], registry: Option<&dyn SchemaRegistry>) -> SqlResult<SchemaGuess> {
-    crate::guess(topic, &sample_of(part, records), registry)
+fn guess(topic: &str, part: Part, records: &[&[u8]], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<SchemaGuess> {
+    crate::guess(topic, &mut sample_of(part, records), registry.as_ref())
 }
 
 fn columns(text: &str) -> Vec<Column> {

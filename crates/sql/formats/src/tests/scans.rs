@@ -88,7 +88,7 @@ fn json(columns: &[Column]) -> Json {
 }
 
 fn input<'a>(bytes: &'a [u8], used: &'a [bool]) -> Input<'a> {
-    Input { topic: "t", headers: &[], bytes, used }
+    Input { topic: "t", bytes, used }
 }
 
 #[test]

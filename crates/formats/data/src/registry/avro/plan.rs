@@ -5,7 +5,7 @@ use super::node::Node;
 use super::types;
 use crate::registry::model::{ValueCodec, WarnFn, from_bytes, to_bytes};
 use crate::registry::options::Options;
-use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
+use crate::{Bytes, Data, Result, SchemaRef, Value};
 
 pub(crate) fn build_codec(parsed: &dyn ottla_schema::Schema, options: Options) -> Result<Box<dyn ValueCodec>> {
     let types = types::avro_types(parsed)?;
@@ -25,15 +25,11 @@ impl ValueCodec for AvroValueCodec {
 
     fn read(&self, bytes: Bytes, _: WarnFn<'_>) -> Result<Data> {
         let mut reader = Reader::new(&bytes);
-        let data = match &self.root {
-            Some(root) if self.is_bare => return Ok(Data::new(root.schema.clone(), from_bytes(bytes, &root.schema)?)),
+        Ok(match &self.root {
+            Some(root) if self.is_bare => Data::new(root.schema.clone(), from_bytes(bytes.clone(), &root.schema)?),
             Some(root) => Data::new(root.schema.clone(), reader.value(root)?),
             None => Data::schemaless(reader.read_schemaless(0)?),
-        };
-        if self.options.rejects_trailing_bytes {
-            reader.input.finish().map_err(ConnectError::data)?;
-        }
-        Ok(data)
+        })
     }
 
     fn write(&self, value: &Value, out: &mut Vec<u8>, _: WarnFn<'_>) -> Result<()> {

@@ -57,6 +57,7 @@ impl ProtobufCodec {
             both_field_names: options.both_field_names,
             bare_longs: options.bare_values,
             marks_bytes: options.marks_bytes,
+            is_for_sql: options.for_sql,
         };
         let mut types = builder::build(names, style.as_java)?;
         for member in types.messages.iter_mut().flat_map(|message| &mut message.members) {

@@ -27,6 +27,7 @@ pub(super) struct Style {
     /// Whether to print 64-bit integers as numbers instead of strings.
     pub(super) bare_longs: bool,
     pub(super) marks_bytes: bool,
+    pub(super) is_for_sql: bool,
 }
 
 /// Prints a record, and returns the number of unknown fields that were skipped.
@@ -119,7 +120,15 @@ impl<'a> Printer<'a, '_> {
     fn message(&mut self, message: &'a MessageType, parts: OccurrenceRange, depth: usize) -> CodecResult {
         check_depth(depth)?;
         let fields = self.found.open(message, parts)?;
-        match message.well_known {
+        let is_for_sql = self.style.is_for_sql;
+        match message.well_known.filter(|kind| !(is_for_sql && matches!(kind, WellKnown::Duration | WellKnown::FieldMask))) {
+            Some(WellKnown::Any) if is_for_sql => {
+                self.put("{");
+                self.fields(message, fields.clone(), depth)?;
+                self.put(",\"@content\":");
+                self.any(message, &fields, depth)?;
+                self.put("}");
+            }
             Some(WellKnown::Transparent) => self.print_well_known_field(message, &fields, 1, depth)?,
             Some(WellKnown::Value) => self.dynamic_value(message, fields.clone(), depth)?,
             Some(WellKnown::Any) => self.any(message, &fields, depth)?,

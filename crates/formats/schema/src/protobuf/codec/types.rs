@@ -83,7 +83,7 @@ impl MessageType {
 /// A field, group or extension. An extension's name and JSON name are both `[full.name]`.
 pub struct Member {
     pub name: String,
-    pub(super) json_name: String,
+    pub json_name: String,
     /// Whether the `json_name` option was set explicitly.
     pub(super) has_own_json_name: bool,
     /// The pre-rendered JSON prefix `"name":`.

@@ -1,0 +1,87 @@
+//! Adapts a writer's schema to a reader's by the format's rules: Avro's aliases and defaults,
+//! Protobuf's field numbers and zeros, and JSON Schema's defaults. Unlike a consumer with the
+//! reader's schema, it keeps the fields that the reader has dropped.
+
+use std::collections::{HashMap, HashSet};
+use std::mem::{discriminant, take};
+
+use ottla_schema::avro::types::strip_namespace;
+use ottla_sql_language::SqlType;
+
+use super::node::{Field, Form, Node, Record};
+use crate::inferred_type::InferredType::Declared;
+
+/// Whether the two are versions of one type, as opposed to different event types.
+pub(super) fn is_same_type(writer: &Node, reader: &Node, ignores_namespace: bool) -> bool {
+    let (Node::Record(own), Node::Record(other)) = (writer, reader) else { return discriminant(writer) == discriminant(reader) };
+    match (own.names.first(), other.names.first()) {
+        (Some(name), Some(newer)) => {
+            other.names.contains(name) || own.names.contains(newer) || ignores_namespace && strip_namespace(name) == strip_namespace(newer)
+        }
+        (name, newer) => name == newer,
+    }
+}
+
+pub(super) fn resolve(writer: &mut Node, reader: &Node) {
+    match (&mut *writer, reader) {
+        (Node::Record(own), Node::Record(other)) if own.is_union() == other.is_union() => resolve_fields(own, other),
+        (_, Node::Record(union)) if union.is_union() => {
+            let Some(branch) = matching_branch(writer, union.fields.values().map(|branch| &branch.node)).map(|index| &union.fields[index])
+            else {
+                return;
+            };
+            resolve(writer, &branch.node);
+            *writer = Node::record(Form::Untagged, Vec::new(), [(branch.name.clone(), Field::new(&branch.name, take(writer)))].into());
+        }
+        (Node::Choice(branches), Node::Choice(others)) if branches.len() == others.len() => {
+            branches
+                .iter_mut()
+                .zip(others)
+                .filter(|(own, other)| is_same_type(own, other, false))
+                .for_each(|(own, other)| resolve(own, other));
+        }
+        (Node::Array(own), Node::Array(other)) | (Node::Map(own) | Node::Entries(own), Node::Map(other) | Node::Entries(other)) => {
+            resolve(own, other)
+        }
+        (Node::Scalar(Declared(own)), Node::Scalar(Declared(other))) => match (&*own, other) {
+            (SqlType::Integer | SqlType::BigInt, SqlType::Date | SqlType::Time | SqlType::Timestamp) => own.clone_from(other),
+            (SqlType::String, SqlType::Bytes) | (SqlType::Bytes, SqlType::String) => *writer = Node::Converted(other.clone()),
+            _ => {}
+        },
+        _ => {}
+    }
+}
+
+/// Finds the branch for a type that has become part of a union.
+fn matching_branch<'a>(writer: &Node, mut branches: impl Iterator<Item = &'a Node> + Clone) -> Option<usize> {
+    let fits = |branch: &Node| match (writer, branch) {
+        (Node::Scalar(own), Node::Scalar(other)) => own.clone().merge(other.clone()) == *other,
+        _ => is_same_type(writer, branch, true),
+    };
+    branches.clone().position(|branch| branch == writer).or_else(|| branches.position(fits))
+}
+
+fn resolve_fields(writer: &mut Record, reader: &Record) {
+    // Names take precedence over numbers, because Connect and ksqlDB renumber the fields.
+    let keys = |field: &Field| {
+        let names = [&field.name].into_iter().chain(&field.other_names).map(|name| name.to_uppercase());
+        Vec::from_iter(names.chain(field.number.map(|number| format!("#{number}"))))
+    };
+    let unmatched = writer.fields.iter().enumerate().filter(|(_, (name, _))| !reader.fields.contains_key(*name));
+    let renamed: HashMap<String, usize> =
+        unmatched.flat_map(|(index, (_, field))| keys(field).into_iter().map(move |key| (key, index))).collect();
+    let mut taken = HashSet::new();
+    for (name, newer) in &reader.fields {
+        let former = || keys(newer).iter().filter_map(|key| renamed.get(key).copied()).find(|index| taken.insert(*index));
+        match writer.fields.get_index_of(name).or_else(former) {
+            Some(index) => {
+                let own = &mut writer.fields[index];
+                (own.name, own.oneof) = (newer.name.clone(), newer.oneof.clone());
+                own.other_names.extend_from_slice(&newer.other_names);
+                resolve(&mut own.node, &newer.node);
+            }
+            None if newer.default.is_some() => _ = writer.fields.insert(name.clone(), Field { may_be_absent: true, ..newer.clone() }),
+            None => {}
+        }
+    }
+}
