@@ -116,6 +116,8 @@ export const serviceSteps = {
     await visitor.fill({ SQL: `${numbers} SELECT i FROM n` });
     await visitor.click('Run');
     await visitor.sees('Only the first 1,000 rows');
+    const [saved] = await Promise.all([page.waitForEvent('download'), visitor.click('Export CSV')]);
+    assert.match((await (await saved.createReadStream()).toArray()).join(''), /^\ufeffI\r\n1\r\n.*\n1001\r\n$/s);
     await visitor.fill({ SQL: `${numbers} SELECT COUNT(*) FROM n a, n b, n c, n d` });
     await visitor.click('Run');
     await visitor.sees('0 rows from the topics');

@@ -71,18 +71,30 @@ fn queries_work_without_a_server_even_in_read_only_mode() {
     let creates = "CREATE STREAM s (n INT) WITH (kafka_topic='new', partitions=1, value_format='JSON'); SELECT * FROM s";
     assert_eq!(run(&owner, creates).last["problem"]["kind"], "invalid");
     assert!(!serve.tool(&["topics", "--list"]).contains("new"));
-    assert_eq!(run(&owner, "SELECT * FROM orders EMIT CHANGES").last["problem"]["kind"], "absent");
+    assert_query(&browser, "SELECT n::text FROM app.orders-eu EMIT CHANGES LIMIT 1", "topics", json!([["1"]]));
+    assert_query(&browser, "SELECT SUM(n) FROM app.orders-eu GROUP BY n EMIT CHANGES LIMIT 1", "topics", json!([["1"]]));
+
+    let export = json!({"sql": format!("{NUMBERS} SELECT -1 AS n, '=' || REPEAT('x', 3000) AS t FROM n"), "asCsv": true});
+    let file: String = browser.post("sql/query", &export).events().iter().filter_map(|event| event["csv"].as_str()).collect();
+    assert_eq!(file, format!("\u{feff}N,T\r\n{}", format!("-1,\"'={}\"\r\n", "x".repeat(3000)).repeat(1001)));
 }
 
 #[test]
-fn queries_use_the_server_for_its_sources_and_topics_otherwise() {
+fn queries_use_the_servers_columns_with_standard_sql() {
     let (serve, browser) = start_with_orders("all");
     assert_query(&browser, README, "topics", json!([["2", "40"]]));
     browser.change(
         "sql/execute",
         json!({"sql": "CREATE STREAM orders (id INT, amount DOUBLE) WITH (kafka_topic='orders', value_format='JSON');"}),
     );
-    assert_query(&browser, README, "server", json!([["2", "40.0"]]));
+    assert_query(&browser, README, "standIn", json!([["2", "40.0"]]));
+    for (rest, origin) in [("FROM orders WHERE id::text = '1'", "standIn"), (", COUNT(*) FROM orders WHERE id = 1 GROUP BY id", "server")] {
+        let request = json!({"sql": format!("SELECT id {rest} EMIT CHANGES LIMIT 1"), "fromStart": true});
+        let events = browser.post("sql/query", &request).events();
+        assert!(events.iter().any(|event| event["origin"] == origin && event["rows"][0][0] == "1"), "{events:?}");
+    }
+    assert!(run(&browser, "EXPLAIN SELECT id FROM orders ORDER BY amount").rows.to_string().contains("Scan ORDERS (ID, AMOUNT)"));
+    assert!(run(&browser, "DESCRIBE FUNCTION stddev_samp").rows.to_string().contains("standard deviation"));
     assert_query(&browser, "SELECT amount FROM orders ORDER BY amount", "standIn", json!([["40.0"], ["250.0"]]));
 
     browser.change("topic/create", json!({"topic": "typed", "partitions": 1}));

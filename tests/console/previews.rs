@@ -183,5 +183,5 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
     assert!(warnings.contains("not known which connectors") && warnings.contains("not known which streams"), "{warnings}");
 
     let problem = browser.post("sql/query", &json!({"sql": "SELECT * FROM absent;"})).json()["problem"]["message"].take();
-    assert_eq!(problem, "ABSENT does not exist.");
+    assert_eq!(problem, "There is no topic absent. SHOW TOPICS; lists them.");
 }

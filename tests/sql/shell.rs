@@ -155,17 +155,16 @@ fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
     place.topic("wide", 1, &records);
     place.topic("one", 1, &[r#"{"same": 1}"#]);
     let ask = |query: &str| place.run(&format!("ottla sql --max-memory 1 --output json 'SELECT {query}'"));
-    for (query, rows) in [
-        ("text, COUNT(*) FROM wide GROUP BY text", 2_000),
-        ("text FROM wide a JOIN one b ON a.same = b.same WHERE n < b.same - 1", 0),
-        ("EXPLODE(GENERATE_SERIES(1, 20000)) FROM one", 20_000),
-    ] {
+    for (query, rows) in
+        [("text, COUNT(*) FROM wide GROUP BY text", 2_000), ("text FROM wide a JOIN one b ON a.same = b.same WHERE n < b.same - 1", 0)]
+    {
         let ran = ask(query);
         assert_eq!((ran.code, ran.out.lines().count()), (Some(0), rows), "{query}: {}", ran.err);
         let ran = ask(&format!("{query} EMIT CHANGES"));
         assert!(ran.code == Some(1) && ran.out.is_empty() && ran.err.contains("needs more than 1 MB of memory"), "{query}: {ran:?}");
     }
     assert_eq!(ask("same, MAX(text) FROM wide GROUP BY same").out.lines().count(), 1);
+    assert_eq!(ask("EXPLODE(GENERATE_SERIES(1, 20000)) FROM one EMIT CHANGES LIMIT 20000").out.lines().count(), 20_000);
     assert_eq!(ask("* FROM wide").out.lines().count(), 2_000);
 }
 
@@ -206,6 +205,41 @@ fn a_continuous_ad_hoc_query_reads_new_partitions() {
 }
 
 #[test]
+fn a_filter_or_projection_keeps_its_meaning_with_emit_changes() {
+    let place = TestEnv::start_with(&[]);
+    place.topic("a.b", 1, &[r#"{"m": {"site": "EN"}, "l": []}"#, r#"{"m": {"site": "DE"}, "d": 5, "l": [1, 2]}"#]);
+    for (query, rows) in [
+        ("SELECT d FROM a.b WHERE d NOT IN (1) AND ROWTIME > NOW() - INTERVAL '1 day'", &["{D:5}"][..]),
+        ("WITH t AS (SELECT LOWER(m.site) s FROM a.b) SELECT * FROM t WHERE s ILIKE 'E%'", &["{S:en}"]),
+        ("SELECT x FROM a.b LEFT JOIN UNNEST(l) x ON true", &["{X:1}", "{X:2}", "{X:null}"]),
+    ] {
+        assert_eq!(place.rows(query), rows);
+        assert_eq!(place.rows(&format!("{query} EMIT CHANGES LIMIT {}", rows.len())), rows);
+    }
+    assert!(place.ask("SELECT d FROM a.b ORDER BY d EMIT CHANGES").err.contains("Remove EMIT CHANGES"));
+
+    // The later records change the type of a column, and are newer than the query.
+    let printed = place.ok(
+        r#"ottla sql --output csv --query-timeout 60000 'SELECT d FROM a.b WHERE ROWTIME <= NOW() EMIT CHANGES LIMIT 4' >printed &
+        until grep -qs 5 printed; do kill -0 $!; sleep 0.02; done
+        printf '{"d": 6}\n{"d": 2.5}\n{"d": 7}\n' | ottla produce a.b; wait $!; cat printed"#,
+    );
+    assert_eq!(printed, "D\n\n5\n6\n2.5\n");
+}
+
+#[test]
+fn piped_results_keep_their_names_and_values_whole() {
+    let place = TestEnv::start_with(&[]);
+    let long = "x".repeat(200);
+    let record = format!(r#"{{"orderId":-7,"lines":[{{"orderID":1}}],"note":"=a\n{long}"}}"#);
+    place.topic("t", 1, &[&record]);
+    assert_eq!(place.ok("ottla sql --keep-case --output json 'SELECT * FROM t'").trim(), record);
+    assert!(place.ok("ottla sql 'SELECT * FROM t'").contains(&format!("|=a\\n{long}|")));
+    let csv = place.ok("ottla sql --keep-case --output csv 'SELECT orderid, lines, note AS myNote FROM t'");
+    assert_eq!(Vec::from_iter(csv.lines()), ["orderId,lines,myNote", &format!(r#"-7,"[{{""orderID"":1}}]","'=a\n{long}""#)]);
+}
+
+#[test]
 fn a_declaration_without_a_server_may_state_the_partitions() {
     let place = TestEnv::start_with(&[]);
     place.topic("three", 3, &[r#"a|{"n": 1}"#]);
@@ -213,6 +247,8 @@ fn a_declaration_without_a_server_may_state_the_partitions() {
         format!("CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='three', PARTITIONS={count}, VALUE_FORMAT='JSON'); SELECT n FROM s;")
     };
     assert_eq!(place.rows(&ask(3)), ["{N:1}"]);
+    assert_eq!(place.ask(&ask(3)).err, "");
+    assert!(place.ask(&ask(3).replace("FROM s", "FROM three")).err.contains("the declaration of S was not stored"));
     assert!(place.ask(&ask(2)).err.contains("(topic has 3)"));
 }
 

@@ -629,16 +629,17 @@ export const sqlCatalog = route('sql/catalog');
  * Tells which function takes the text: `sqlQuery` for one statement that only reads (SELECT, SHOW,
  * DESCRIBE, EXPLAIN), and `sqlExecute` for anything else. Without a server, declarations may precede
  * that statement. A query with EMIT is endless, and runs until it is aborted. A syntax error throws.
- * @type {Route<{sql: string}, {isChange: boolean, isEndless: boolean}>}
+ * @type {Route<{sql: string}, {isChange: boolean, isEndless: boolean, canExport: boolean}>}
  */
 export const sqlKind = route('sql/kind');
 
 /**
  * Each event adds rows, warnings and notices to those before.
  * @typedef {object} SqlEvent
- * @property {'server'|'topics'|'standIn'} origin Who answers. The topics stand in for a server that has refused, with its columns.
+ * @property {'server'|'topics'|'standIn'} origin Who answers. `standIn` is the topics, with the server's columns.
  * @property {{name: string, type: string}[]|null} columns They come once, no later than the first row.
  * @property {(string|null)[][]} rows Cells are text, and null is NULL.
+ * @property {string} [csv] With `asCsv`, the next part of the file, instead of rows.
  * @property {string[]} warnings Why the result may be wrong or incomplete.
  * @property {string[]} notices
  * @property {string|null} progress
@@ -647,7 +648,7 @@ export const sqlKind = route('sql/kind');
  * @property {boolean} isLast
  */
 
-/** @type {Stream<{sql: string, fromStart?: boolean}, SqlEvent>} */
+/** @type {Stream<{sql: string, fromStart?: boolean, asCsv?: boolean}, SqlEvent>} */
 export const sqlQuery = stream('sql/query');
 
 /** @type {Change<{sql: string, fromStart?: boolean}>} */

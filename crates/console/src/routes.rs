@@ -153,6 +153,6 @@ pub static ROUTES: &[Route] = &[
     route!(Change "connector/replay", connect::replay, "connector"),
     route!(Read "sql/catalog", sql::catalog, ""),
     route!(Read "sql/kind", sql::script_kind, "sql"),
-    route!(Stream "sql/query", sql::query, "sql fromStart"),
+    route!(Stream "sql/query", sql::query, "sql fromStart asCsv"),
     route!(Change "sql/execute", sql::execute, "sql fromStart"),
 ];

@@ -1,9 +1,9 @@
-//! Tests the messages of long-running tools while their broker is down.
+//! Tests the messages of long-running tools while their broker is down or returns errors.
 
 use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 
 use crate::client::proxy::{Proxy, ProxyMode};
@@ -34,4 +34,26 @@ async fn an_outage_and_its_end_are_each_reported_once_on_stderr() {
             assert_eq!(notice.expect("text").expect("it runs"), expected);
         }
     }
+}
+
+#[tokio::test]
+async fn a_retried_error_is_reported_once_and_again_at_ctrl_c() {
+    let registry = Proxy::start().await;
+    registry.turn(ProxyMode::Close);
+    let url = format!("confluent.schema.registry.url=http://{}", registry.address);
+    let (proxy, _broker) = Proxy::with_broker(&["--override", &url]).await;
+    let script = r#"$0 topics create t --config confluent.value.schema.validation=true
+        printf '\0\0\0\0\1\0' >record; exec $0 produce t <record"#;
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script, env!("CARGO_BIN_EXE_ottla")]).env("KAFKA_BOOTSTRAP_SERVERS", proxy.address.to_string());
+    let mut tool =
+        shell.current_dir(&directory).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
+    let mut notices = BufReader::new(tool.stderr.take().expect("piped"));
+    let (mut first, mut rest) = (String::new(), String::new());
+    notices.read_line(&mut first).await.expect("text");
+    assert!(first.contains("registry") && first.ends_with("; trying again\n"), "{first}");
+    Command::new("sh").args(["-c", &format!("kill -INT {}", tool.id().expect("it runs"))]).status().await.expect("it is signalled");
+    notices.read_to_string(&mut rest).await.expect("text");
+    assert!(rest.contains("interrupted while retrying: ") && !rest.contains(&first), "{rest}");
 }

@@ -15,6 +15,13 @@ const KINDS = /** @type {const} */ ([
   ['csv', 'CSV', 'Decoded, for a spreadsheet. Text that looks like a formula is prefixed with an apostrophe.'],
 ]);
 
+/** @type {(file: Blob, name: string) => void} */
+export function download(file, name) {
+  const anchor = Object.assign(document.createElement('a'), { href: URL.createObjectURL(file), download: name });
+  anchor.click();
+  setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000);
+}
+
 /** @param {{scan: api.Scan}} props */
 export function Export({ scan }) {
   const [as, setAs] = useState(/** @type {(typeof KINDS)[number][0]} */ ('stored'));
@@ -22,9 +29,7 @@ export function Export({ scan }) {
   const close = () => go(hereWith({ do: null }), true);
   const save = () => work.start(async (signal) => {
     const { file, name, records, undecoded, isCut } = await api.exportRecords({ ...scan, as }, signal);
-    const anchor = Object.assign(document.createElement('a'), { href: URL.createObjectURL(file), download: name });
-    anchor.click();
-    setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000);
+    download(file, name);
     close();
     emit('notice', [
       `${name} has ${counted(records, 'record')}.`, undecoded > 0 && `${counted(undecoded, 'record')} could not be decoded; the file has the raw bytes.`,

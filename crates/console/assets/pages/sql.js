@@ -9,8 +9,9 @@ import { html, submitted, withValue } from '../lib/html.js';
 import { useLoad, useWork } from '../lib/load.js';
 import { empty, failure, faint, heading, loaded, section, state, toggle } from '../lib/parts.js';
 import { go, hereWith, param } from '../lib/place.js';
-import { session } from '../lib/state.js';
+import { emit, session } from '../lib/state.js';
 import { table } from '../lib/table.js';
+import { download } from './export.js';
 import { blamed, joined, results } from './result.js';
 
 const EXAMPLE = "CREATE STREAM orders (id BIGINT, total DOUBLE) WITH (kafka_topic='orders', value_format='JSON');";
@@ -23,7 +24,7 @@ function Catalog({ suggest }) {
   return loaded(useLoad(api.sqlCatalog, {}), ({ sources, queries }) => html`
     <div class="columns">
       ${section('Streams and tables', sources.length === 0
-        ? empty('No streams or tables yet', 'SELECT can read any topic directly. Continuous queries need a stream.', html`<button onClick=${() => suggest(EXAMPLE)}>Show an example</button>`)
+        ? empty('No streams or tables yet', 'SELECT can read any topic directly. Persistent queries need a stream.', html`<button onClick=${() => suggest(EXAMPLE)}>Show an example</button>`)
         : table('Streams and tables', sources, [
           ['Name', (it) => suggestion(it.name, `SELECT * FROM ${quoted(it.name)} EMIT CHANGES;`), 'main'],
           ['Type', (it) => faint(it.type.toLowerCase())],
@@ -38,19 +39,30 @@ function Catalog({ suggest }) {
 
 const withoutServer = () => empty(
   'SELECT reads any topic, and SHOW TOPICS lists them',
-  "Streams, tables and continuous queries need a SQL server: run 'ottla serve --with all', or start 'ottla ui' with --sql URL.");
+  "Streams, tables and persistent queries need a SQL server: run 'ottla serve --with all', or start 'ottla ui' with --sql URL.");
+
+/** @type {(sql: string, signal: AbortSignal) => Promise<void>} Runs the query again, because the page shortens its result. */
+async function exportCsv(sql, signal) {
+  const events = /** @type {api.SqlEvent[]} */ ([]);
+  await api.sqlQuery({ sql, asCsv: true }, (event) => events.push(event), signal);
+  download(new Blob(events.map((it) => it.csv ?? ''), { type: 'text/csv' }), 'result.csv');
+  const outcome = events.at(-1)?.isCut ? 'result.csv ends at the export limit. Use ottla sql --output csv to get all rows.' : 'The result is saved as result.csv.';
+  emit('notice', [outcome, ...events.flatMap((it) => it.warnings).slice(-1)].join(' '));
+}
 
 function Editor() {
   const [sql, setSql] = useState(param('sql'));
   // The place of a mistake refers to this text, however the user edits it afterwards.
   const [sent, setSent] = useState('');
   const [result, setResult] = useState(/** @type {import('./result.js').Result|null} */ (null));
+  const [canExport, setCanExport] = useState(false);
   const work = useWork();
   const fromStart = param('from') !== 'now';
   const run = () => work.start(async (signal) => {
     setResult(null);
     setSent(sql);
-    const { isChange, isEndless } = await api.sqlKind({ sql }, signal);
+    const { isChange, isEndless, ...kind } = await api.sqlKind({ sql }, signal);
+    setCanExport(kind.canExport);
     // A change may hold a password, so only a query goes into the address.
     if (isChange) return go(hereWith({ sql: null, do: 'execute' }));
     go(hereWith({ sql }), true);
@@ -67,6 +79,7 @@ function Editor() {
       <footer>
         ${session.services.sql && toggle('Read topics from the beginning', fromStart, (isOn) => go(hereWith({ from: isOn ? null : 'now' }), true))}
         <span class="spacer"></span>
+        ${canExport && result?.isLast && html`<button type="button" disabled=${work.isRunning} onClick=${() => work.start((signal) => exportCsv(sent, signal))}>Export CSV</button>`}
         ${work.isRunning && html`<button type="button" onClick=${work.stop}>Stop</button>`}
         <kbd class="wide">Ctrl Enter</kbd><button class="primary">Run</button>
       </footer>

@@ -4,10 +4,11 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_sql::Properties;
-use ottla_sql_language::standard::parse_query;
 use ottla_sql_language::{Grammar, SqlError, SqlResult, split};
 use ottla_sql_server::DEFAULT_PORT;
-use ottla_sql_topics::{AnyType, ensure_semicolon, is_ad_hoc, normalize_for_direct, sources_in};
+use ottla_sql_topics::{
+    AnyType, Route, ServerCatalog, ensure_semicolon, is_ad_hoc, is_standard, normalize_for_direct, parse_standard, sources_in,
+};
 
 use crate::diagnostic;
 use crate::direct::DirectBackend;
@@ -52,39 +53,39 @@ impl Backend {
         Ok(Backend::Direct(Box::new(DirectBackend::connect(session, options).await?)))
     }
 
-    /// Returns a direct backend if the server was auto-detected and the statement should read the
-    /// topics instead.
-    pub(crate) async fn direct_backend_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
-        let Backend::Remote(server) = self else { return None };
-        let options = server.found_with.as_ref().filter(|_| sources_in(statement).is_some())?;
-        let catalog = server.catalog().await.ok().filter(|catalog| catalog.knows_no_source_of(statement))?;
-        let direct = DirectBackend::connect(session, options).await.ok()?;
-        catalog.should_run_directly(&direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
-    }
-
-    /// Returns a direct backend with the server's columns, as a fallback for a query that an
-    /// auto-detected server rejected.
-    pub(crate) async fn fallback_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
-        let Backend::Remote(server) = self else { return None };
-        let options = server.found_with.as_ref().filter(|_| is_ad_hoc(statement))?;
-        let (catalog, mut direct) = (server.catalog().await.ok()?, DirectBackend::connect(session, options).await.ok()?);
-        catalog.stand_in(&mut direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
+    /// Returns a direct backend if the statement bypasses a server that the user has not named.
+    pub(crate) async fn route(&self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<Option<Backend>> {
+        let Backend::Remote(server) = self else { return Ok(None) };
+        let Some(options) = server.found_with.as_ref().filter(|_| ServerCatalog::may_bypass_server(statement)) else { return Ok(None) };
+        let catalog = server.catalog().await?;
+        let mut direct = DirectBackend::connect(screen.session, options).await.ok();
+        match (catalog.route(direct.as_mut().map(|direct| &mut direct.topics), statement).await, &mut direct) {
+            (Route::Server(notice), _) => {
+                notice.iter().try_for_each(|notice| screen.notice(notice))?;
+                return Ok(None);
+            }
+            (Route::DeclaredTopics, Some(direct)) => {
+                direct.has_server_sources = true;
+                direct.starts_at_end = !is_ad_hoc(statement) && !server.reads_from_earliest(properties).await;
+            }
+            _ if sources_in(statement).is_none_or(|names| names.is_empty()) => {}
+            _ => screen.notice("the local server has no such stream or table, so the answer is from the topic")?,
+        }
+        Ok(direct.map(|direct| Backend::Direct(Box::new(direct))))
     }
 
     pub(crate) fn text_to_check(&self, statement: &str) -> String {
         if self.is_undecided() && sources_in(statement).is_some() { normalize_for_direct(statement) } else { self.text_to_send(statement) }
     }
 
-    /// Rejects a statement that no candidate backend can parse.
     pub(crate) fn check_syntax(&self, statement: &str) -> SqlResult<()> {
-        let as_ksql = || split(statement).iter().try_for_each(|piece| piece.check_syntax(Grammar::Server));
-        let as_standard = || parse_query(statement, &AnyType).map(drop);
-        match self {
-            _ if !is_ad_hoc(statement) => as_ksql(),
-            Backend::Direct(_) => as_standard(),
-            _ if self.is_undecided() => as_ksql().or_else(|_| as_standard()),
-            Backend::Remote(_) => as_ksql().map_err(|error| with_direct_hint(error, statement)),
+        if is_standard(statement) && (self.is_undecided() || matches!(self, Backend::Direct(_))) {
+            return parse_standard(statement, &AnyType).map(drop);
         }
+        split(statement)
+            .iter()
+            .try_for_each(|piece| piece.check_syntax(Grammar::Server))
+            .map_err(|error| with_direct_hint(error, statement))
     }
 
     /// Returns whether the choice between server and direct mode is made per query.
@@ -139,7 +140,7 @@ fn with_direct_hint(mut error: SqlError, statement: &str) -> SqlError {
     if first_line.split_once(' ').is_some_and(|(_, rest)| rest == "does not exist.") {
         let advice = "does not exist. Declare it with CREATE STREAM, or query the topic without the server: ottla sql -b HOST:PORT";
         error.message = error.message.replacen("does not exist.", advice, 1);
-    } else if is_limit && is_ad_hoc(statement) && parse_query(statement, &AnyType).is_ok() {
+    } else if is_limit && is_standard(statement) && parse_standard(statement, &AnyType).is_ok() {
         diagnostic::add_line(&mut error, DIRECT_HINT);
     }
     error

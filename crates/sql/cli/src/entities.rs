@@ -2,13 +2,12 @@
 
 use std::io;
 
-use ottla_cli::output::Format;
 use ottla_sql_topics::without_links;
 use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
 use crate::cell;
-use crate::screen::Screen;
+use crate::screen::{Format, Screen};
 
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
@@ -59,7 +58,7 @@ fn sort_by_fields(all: &Value, members: &[&str]) -> Value {
 }
 
 fn print_message(screen: &mut Screen, message: &str) -> io::Result<()> {
-    if screen.format == Format::Table {
+    if screen.format != Format::Plain {
         return screen.line(message);
     }
     screen.table(&["Message"], &[vec![message.lines().next().unwrap_or_default().to_owned()]])

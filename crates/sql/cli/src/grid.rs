@@ -99,13 +99,23 @@ pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) 
     format!("{}{rule}{body}{rule}", line(headings.to_vec()))
 }
 
-/// Draws a ksqlDB-style row with equal column widths. Truncates long cells unless `wraps`.
-pub(crate) fn ksql_row(cells: &[String], width: usize, wraps: bool) -> String {
+/// What happens to a value that is wider than its column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Overflow {
+    Wrap,
+    Truncate,
+    /// The value stays whole and on one line, for programs such as grep.
+    Extend,
+}
+
+/// Draws a ksqlDB-style row with equal column widths.
+pub(crate) fn ksql_row(cells: &[String], width: usize, overflow: Overflow) -> String {
     let split = |cell: &String| -> Vec<String> {
         let characters: Vec<char> = cell.chars().collect();
-        match wraps || characters.len() <= width {
-            true => characters.chunks(width).map(String::from_iter).collect(),
-            false => vec![String::from_iter(&characters[..width.saturating_sub(3)]) + "..."],
+        match overflow {
+            Overflow::Extend => vec![cell.replace('\n', r"\n").replace('\r', r"\r")],
+            Overflow::Truncate if characters.len() > width => vec![String::from_iter(&characters[..width.saturating_sub(3)]) + "..."],
+            _ => characters.chunks(width).map(String::from_iter).collect(),
         }
     };
     let parts: Vec<Vec<String>> = cells.iter().map(split).collect();
@@ -114,7 +124,7 @@ pub(crate) fn ksql_row(cells: &[String], width: usize, wraps: bool) -> String {
     (0..parts.iter().map(Vec::len).max().unwrap_or(0).max(1)).map(|index| format!("|{}\n", line(index))).collect()
 }
 
-pub(crate) fn ksql_heading(headings: &[String], width: usize) -> String {
+pub(crate) fn ksql_heading(headings: &[String], width: usize, overflow: Overflow) -> String {
     let rule = format!("+{}\n", format!("{}+", "-".repeat(width)).repeat(headings.len()));
-    format!("{rule}{}{rule}", ksql_row(headings, width, true))
+    format!("{rule}{}{rule}", ksql_row(headings, width, if overflow == Overflow::Truncate { Overflow::Wrap } else { overflow }))
 }

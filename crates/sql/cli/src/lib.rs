@@ -112,6 +112,9 @@ fn run_shell(
     match script {
         Some(script) => {
             let result = runtime.block_on(shell.run(&mut backend, &script, file));
+            if let (Backend::Direct(direct), Ok(Exit::SUCCESS)) = (&backend, &result) {
+                direct.warn_of_unused_declarations(shell.screen.session);
+            }
             runtime.shutdown_background();
             result
         }

@@ -5,7 +5,8 @@ use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry;
 
-const STATEMENT_FLAGS: &[&str] = &["execute", "file", "define", "query-row-limit", "query-timeout", "config-file", "wait-limit"];
+const STATEMENT_FLAGS: &[&str] =
+    &["execute", "file", "define", "keep-case", "query-row-limit", "query-timeout", "config-file", "wait-limit"];
 pub(crate) const REMOTE_FLAGS: &[&str] = &["url", "user", "password-file", "ca"];
 pub(crate) const DIRECT_FLAGS: &[&str] = &[
     "bootstrap-server",
@@ -51,6 +52,7 @@ pub fn command() -> Command {
             value("execute", "TEXT", "Run these statements and exit").short('e'),
             file("file", "Run the statements in a file and exit").short('f'),
             value("define", "NAME=VALUE", "Define a variable for ${NAME}. May be repeated").short('d'),
+            flag("keep-case", "Spell column and field names as the records do, not in upper case"),
             value("query-row-limit", "COUNT", "Maximum rows per query"),
             value("query-timeout", "MS", "Maximum run time per query"),
             value("max-memory", "MB", "Memory limit for local aggregations, joins and sorts before they spill to disk [default: 1024]"),
@@ -93,7 +95,9 @@ pub fn command() -> Command {
              ottla sql server ksql-server.properties\n  \
              ottla sql test tests/",
         );
-    args::with_general_args(command).mut_arg("help", |help| help.short('h'))
+    args::with_general_args(command)
+        .mut_arg("help", |help| help.short('h'))
+        .mut_arg("output", |output| output.value_parser(["plain", "table", "json", "csv"]))
 }
 
 /// Returns the requested action. Rejects flags that belong to another action.
@@ -110,6 +114,9 @@ pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
     match all.into_iter().find(|flag| !own.contains(flag) && options.has(flag)) {
         Some("wait-limit") => Err(Usage(format!("{what} does not take --timeout"))),
         Some(flag) => Err(Usage(format!("{what} does not take --{flag}"))),
+        None if !matches!(action, Action::Shell { .. }) && options.has("output") && options.last("output") == Some("csv") => {
+            Err(Usage(format!("{what} does not take --output csv")))
+        }
         None => Ok(action),
     }
 }

@@ -98,7 +98,11 @@ pub(crate) fn run(mut shell: Shell, backend: Backend, runtime: Runtime) -> anyho
     if !shell.screen.session.quiet() {
         writeln!(shell.screen.session.err, "{greeting}\nEnd a statement with a semicolon. HELP lists the commands, and Ctrl-D leaves.")?;
     }
-    let result = run_repl(&mut shell, &RefCell::new(backend), &runtime);
+    let backend = RefCell::new(backend);
+    let result = run_repl(&mut shell, &backend, &runtime);
+    if let Backend::Direct(direct) = backend.into_inner() {
+        direct.warn_of_unused_declarations(shell.screen.session);
+    }
     runtime.shutdown_background();
     result
 }

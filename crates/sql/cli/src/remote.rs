@@ -13,12 +13,11 @@ use hyper::{Method, Request, StatusCode};
 use ottla_cli::args::Options;
 use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Failure, Usage};
-use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_cli::{profile, secret};
 use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind, Limits};
 use ottla_security::tls::ClientTls;
-use ottla_sql::Properties;
+use ottla_sql::{Properties, session_property};
 use ottla_sql_language::{NoTypes, SqlError, parse_schema};
 use ottla_sql_topics::ServerCatalog;
 use serde_json::{Value, json};
@@ -26,7 +25,7 @@ use serde_json::{Value, json};
 use crate::cell::{self, Cell, member};
 use crate::diagnostic;
 use crate::entities::{self, items, text};
-use crate::screen::Screen;
+use crate::screen::{Format, Screen};
 use crate::script::begins_with;
 
 const MEDIA_TYPE: &str = "application/vnd.ksql.v1+json";
@@ -175,6 +174,18 @@ impl RemoteBackend {
         Ok(ServerCatalog::new(&self.send_request("/info", None, "").await?, &self.describe_all().await?))
     }
 
+    /// Returns whether a push query would start at the beginning, by `SET` or the server's config.
+    pub(crate) async fn reads_from_earliest(&self, properties: &Properties) -> bool {
+        let is_reset = |name: &str| session_property(name) == Some("auto.offset.reset");
+        let mut value = properties.iter().find(|(name, _)| is_reset(name)).map(|(_, value)| value.clone());
+        if value.is_none() {
+            // A user who may not list the properties gets ksqlDB's default.
+            let listed = self.send_request("/ksql", self.body("SHOW PROPERTIES;", properties), "").await.unwrap_or_default();
+            value = items(&listed[0]["properties"]).iter().find(|it| is_reset(&text(&it["name"]))).map(|it| text(&it["value"]));
+        }
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("earliest"))
+    }
+
     pub(crate) async fn check_property(&self, name: &str) -> anyhow::Result<()> {
         if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
             return Err(SqlError::new(format!("'{name}' is not the name of a property.")).into());
@@ -221,6 +232,9 @@ impl RemoteBackend {
     }
 
     async fn query(&self, screen: &mut Screen<'_>, statement: &str, properties: &Properties, is_print: bool) -> anyhow::Result<()> {
+        if screen.keeps_case && !is_print {
+            screen.warn("--keep-case has no effect on a query that a server runs; declare the columns in backticks")?;
+        }
         let request = self.request("/query", self.body(statement, properties))?;
         let response = self.http.open(request).await.map_err(|error| self.unreachable(&error))?;
         let (status, mut body) = (response.status(), response.into_body());

@@ -3,26 +3,48 @@
 use std::fs::File;
 use std::io::{self, Write};
 
-use ottla_cli::output::Format;
+use ottla_cli::args::Options;
+use ottla_cli::output;
 use ottla_cli::session::Session;
 use ottla_sql_language::LogicalSchema;
+use ottla_sql_topics::csv_line;
 
 use crate::cell::{self, Cell};
-use crate::grid::{self, Grid};
+use crate::grid::{self, Grid, Overflow};
 
 /// The number of rows that are buffered to compute column widths.
 const BATCH_ROWS: usize = 1000;
 /// The width that ksqlDB's shell assumes without a terminal.
 const PIPE_WIDTH: usize = 100;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    /// The tables of ksqlDB's CLI.
+    Plain,
+    Table,
+    Json,
+    Csv,
+}
+
+impl Format {
+    /// The operands of the `OUTPUT` command.
+    pub(crate) const NAMES: [(&str, Format); 4] =
+        [("TABULAR", Format::Plain), ("TABLE", Format::Table), ("JSON", Format::Json), ("CSV", Format::Csv)];
+}
+
+fn csv_of_texts(texts: &[impl AsRef<str>]) -> String {
+    csv_line(&Vec::from_iter(texts.iter().map(|text| Cell::String(text.as_ref().to_owned().into())))) + "\n"
+}
+
 pub(crate) struct Screen<'a> {
     pub(crate) session: &'a mut Session,
     pub(crate) format: Format,
     /// Whether JSON output matches ksqlDB's CLI.
     pub(crate) is_ksql: bool,
+    pub(crate) keeps_case: bool,
     pub(crate) spool: Option<File>,
     /// `SET CLI WRAP`
-    pub(crate) wraps: bool,
+    pub(crate) overflow: Overflow,
     /// The `SET CLI COLUMN-WIDTH` setting. 0 divides the screen width evenly.
     pub(crate) column_width: usize,
     pub(crate) row_limit: Option<u64>,
@@ -37,8 +59,16 @@ struct CurrentResult {
 }
 
 impl<'a> Screen<'a> {
-    pub(crate) fn new(session: &'a mut Session, is_ksql: bool, row_limit: Option<u64>) -> Screen<'a> {
-        Screen { format: session.format(), session, is_ksql, spool: None, wraps: true, column_width: 0, row_limit, rows: None }
+    pub(crate) fn new(session: &'a mut Session, options: &Options, row_limit: Option<u64>) -> Screen<'a> {
+        let format = match session.format() {
+            _ if options.last("output") == Some("csv") => Format::Csv,
+            output::Format::Plain => Format::Plain,
+            output::Format::Table => Format::Table,
+            output::Format::Json => Format::Json,
+        };
+        let overflow = if session.terminals.stdout { Overflow::Wrap } else { Overflow::Extend };
+        let (is_ksql, keeps_case) = (options.has("as-ksql"), options.has("keep-case"));
+        Screen { session, format, is_ksql, keeps_case, spool: None, overflow, column_width: 0, row_limit, rows: None }
     }
 
     pub(crate) fn write(&mut self, text: &str) -> io::Result<()> {
@@ -46,8 +76,9 @@ impl<'a> Screen<'a> {
         self.session.out.write_all(text.as_bytes())
     }
 
+    /// Prints a line of text. With CSV it goes to stderr, because it is not a row.
     pub(crate) fn line(&mut self, text: &str) -> io::Result<()> {
-        self.write(&format!("{text}\n"))
+        if self.format == Format::Csv { self.notice(text) } else { self.write(&format!("{text}\n")) }
     }
 
     /// Prints a status line as ksqlDB's CLI does, without corrupting JSON output.
@@ -79,6 +110,7 @@ impl<'a> Screen<'a> {
             Format::Table => {
                 Grid::new(headings.iter().map(|heading| ((*heading).to_owned(), false))).draw(rows, self.session.width(), self.color())
             }
+            Format::Csv => std::iter::once(csv_of_texts(headings)).chain(rows.iter().map(|row| csv_of_texts(row))).collect(),
             _ => grid::ksql_table(headings, rows, self.session.width().unwrap_or(PIPE_WIDTH)),
         };
         self.write(&text)
@@ -92,8 +124,13 @@ impl<'a> Screen<'a> {
     /// Starts printing a query result. `header` is the server's response header, if any.
     pub(crate) fn begin(&mut self, schema: &LogicalSchema, header: Option<&Cell>) -> io::Result<()> {
         let names: Vec<String> = schema.columns.iter().map(|column| column.name.to_string()).collect();
+        // A continuous query begins again when the type of a column changes.
+        if self.rows.as_ref().is_some_and(|rows| rows.names == names) {
+            return Ok(());
+        }
         match (self.format, header) {
-            (Format::Plain, _) => self.write(&grid::ksql_heading(&names, self.cell_width(names.len())))?,
+            (Format::Plain, _) => self.write(&grid::ksql_heading(&names, self.cell_width(names.len()), self.overflow))?,
+            (Format::Csv, _) => self.write(&csv_of_texts(&names))?,
             (Format::Json, Some(header)) if self.is_ksql => self.json(header)?,
             _ => {}
         }
@@ -102,30 +139,25 @@ impl<'a> Screen<'a> {
         Ok(())
     }
 
-    pub(crate) fn has_begun(&self) -> bool {
-        self.rows.is_some()
-    }
-
     /// Prints a row. Returns false if the caller should stop sending rows.
-    pub(crate) fn row(&mut self, cells: Vec<Cell>, is_tombstone: bool) -> io::Result<bool> {
+    pub(crate) fn row(&mut self, mut cells: Vec<Cell>, is_tombstone: bool) -> io::Result<bool> {
         let width = self.cell_width(cells.len());
         let Some(rows) = &mut self.rows else { return Ok(true) };
         rows.count += 1;
         let wants_more = self.row_limit.is_none_or(|limit| rows.count < limit);
-        let texts = || {
-            cells
-                .iter()
-                .map(|cell| if is_tombstone && *cell == Cell::Null { "<TOMBSTONE>".to_owned() } else { cell::text(cell) })
-                .collect::<Vec<_>>()
-        };
+        if is_tombstone && self.format != Format::Json {
+            cells.iter_mut().filter(|cell| cell.is_null()).for_each(|cell| *cell = Cell::String("<TOMBSTONE>".into()));
+        }
+        let texts = || cells.iter().map(cell::text).collect::<Vec<_>>();
         match self.format {
-            Format::Plain => self.write(&grid::ksql_row(&texts(), width, self.wraps))?,
+            Format::Plain => self.write(&grid::ksql_row(&texts(), width, self.overflow))?,
             Format::Table => {
                 rows.waiting.push(texts());
                 if rows.waiting.len() == BATCH_ROWS {
                     self.flush()?;
                 }
             }
+            Format::Csv => self.write(&(csv_line(&cells) + "\n"))?,
             Format::Json => {
                 let mut members = if self.is_ksql {
                     vec![("columns".into(), Cell::Array(cells))]

@@ -12,7 +12,7 @@ pub(crate) const COMMANDS: [(&str, &str); 10] = [
     ("HISTORY", "Print the statements of this and earlier sessions"),
     ("VERSION", "Print the version of the shell"),
     ("SERVER", "Print where statements go"),
-    ("OUTPUT", "With TABLE, TABULAR or JSON: choose the form of results"),
+    ("OUTPUT", "With TABLE, TABULAR, JSON or CSV: choose the form of results"),
     ("SPOOL", "With a file: copy results to it; with OFF: stop that"),
     ("RUN SCRIPT", "With a file: run its statements"),
     ("SET CLI", "With WRAP ON, WRAP OFF or COLUMN-WIDTH n: shape the rows of TABULAR"),

@@ -7,7 +7,6 @@ use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
-use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_cli::terminal::mark_trusted;
 use ottla_sql::{Properties, session_property};
@@ -15,13 +14,14 @@ use ottla_sql_language::ast::Statement;
 use ottla_sql_language::standard::is_query;
 use ottla_sql_language::{NoTypes, SqlError, Variables, is_secret_name, parse_statement, substitute};
 use ottla_sql_server::SUBSTITUTION_KEY;
-use ottla_sql_topics::is_ad_hoc;
+use ottla_sql_topics::{is_ad_hoc, is_standard};
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::backend::Backend;
+use crate::grid::Overflow;
 use crate::history::History;
-use crate::screen::Screen;
+use crate::screen::{Format, Screen};
 use crate::script::{self, COMMANDS, Step, begins_with};
 use crate::{diagnostic, entities};
 
@@ -46,7 +46,7 @@ impl<'a> Shell<'a> {
             variables.define(name.trim(), value);
         }
         let positive = |flag| options.parsed::<std::num::NonZeroU64>(flag).map(|number| number.map(u64::from));
-        let screen = Screen::new(session, options.has("as-ksql"), positive("query-row-limit")?);
+        let screen = Screen::new(session, options, positive("query-row-limit")?);
         let query_timeout = positive("query-timeout")?.map(Duration::from_millis);
         Ok(Shell { screen, has_ended: false, properties, variables, query_timeout, nesting: 0 })
     }
@@ -107,12 +107,9 @@ impl<'a> Shell<'a> {
         let filled = if substitutes { substitute(typed, &self.variables)? } else { typed.to_owned() };
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
         let mut topics = tokio::select! {
-            topics = backend.direct_backend_for(self.screen.session, &filled) => topics,
+            topics = backend.route(&mut self.screen, &filled, &self.properties) => topics?,
             _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
         };
-        if topics.is_some() {
-            self.screen.notice("the local server has no such stream or table, so the answer is from the topic")?;
-        }
         let backend = topics.as_mut().unwrap_or(backend);
         *shown = backend.text_to_send(&filled);
         let begins = |words: &[&str]| begins_with(shown, words);
@@ -123,20 +120,10 @@ impl<'a> Shell<'a> {
             return self.run_session_statement(backend, parse_statement(shown, &NoTypes)?).await.map(|()| StepOutcome::Complete);
         }
         // The server would report the first standard SQL keyword instead of the real typo.
-        if backend.is_undecided() && is_ad_hoc(shown) {
+        if backend.is_undecided() && is_standard(shown) {
             backend.check_syntax(shown)?;
         }
-        let refusal = match self.execute(backend, shown, &mut interrupt).await {
-            Err(error) if error.is::<SqlError>() && !self.screen.has_begun() => error,
-            outcome => return outcome,
-        };
-        let stand_in = tokio::select! {
-            stand_in = backend.fallback_for(self.screen.session, shown) => stand_in,
-            _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
-        };
-        let mut stand_in = stand_in.ok_or(refusal)?;
-        self.screen.notice("the server on this machine cannot run this query, so it reads the topics with the server's columns")?;
-        self.execute(&mut stand_in, shown, &mut interrupt).await
+        self.execute(backend, shown, &mut interrupt).await
     }
 
     async fn execute(&mut self, backend: &mut Backend, shown: &str, interrupt: &mut Signal) -> anyhow::Result<StepOutcome> {
@@ -217,17 +204,16 @@ impl<'a> Shell<'a> {
             ("VERSION", []) => screen.line(concat!("Version: ottla ", env!("CARGO_PKG_VERSION")))?,
             ("SERVER", []) => screen.line(&backend.describe().await?)?,
             ("OUTPUT", []) => {
-                let name = [(Format::Table, "TABLE"), (Format::Json, "JSON")].into_iter().find(|(format, _)| *format == screen.format);
-                screen.print_status(&format!("Current output format: {}", name.map_or("TABULAR", |(_, name)| name)))?;
+                let name = Format::NAMES.into_iter().find(|(_, format)| *format == screen.format);
+                screen.print_status(&format!("Current output format: {}", name.map_or("TABULAR", |(name, _)| name)))?;
             }
-            ("OUTPUT", [form @ ("TABLE" | "TABULAR" | "JSON")]) => {
-                screen.format = [("TABLE", Format::Table), ("JSON", Format::Json)]
-                    .into_iter()
-                    .find(|(name, _)| name == form)
-                    .map_or(Format::Plain, |found| found.1);
+            ("OUTPUT", [form @ ("TABLE" | "TABULAR" | "JSON" | "CSV")]) => {
+                screen.format = Format::NAMES.into_iter().find(|(name, _)| name == form).map_or(Format::Plain, |found| found.1);
                 screen.print_status(&format!("Output format set to {form}"))?;
             }
-            ("SET CLI", ["WRAP", state @ ("ON" | "OFF")]) => screen.wraps = *state == "ON",
+            ("SET CLI", ["WRAP", state @ ("ON" | "OFF")]) => {
+                screen.overflow = if *state == "ON" { Overflow::Wrap } else { Overflow::Truncate }
+            }
             ("SET CLI", ["COLUMN-WIDTH", width]) if width.parse::<u16>().is_ok() => screen.column_width = width.parse()?,
             ("SPOOL", ["OFF"]) => screen.spool = None,
             ("SPOOL", [_, ..]) => {

@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::cell;
 use crate::diagnostic::{format_error, parse_error_span};
-use crate::grid::{Grid, ksql_heading, ksql_row};
+use crate::grid::{Grid, Overflow, ksql_heading, ksql_row};
 use crate::history::strip_url_credentials;
 use crate::prompt::completions;
 use crate::script::{Step, is_complete, split_steps};
@@ -43,8 +43,8 @@ fn result_cell_keeps_numeric_precision() {
 #[test]
 fn ksqldb_style_rows_wrap_or_truncate() {
     let cells = ["abcdefg".to_owned(), String::new()];
-    assert_eq!(ksql_heading(&cells, 5), "+-----+-----+\n|abcde|     |\n|fg   |     |\n+-----+-----+\n");
-    assert_eq!(ksql_row(&cells, 5, false), "|ab...|     |\n");
+    assert_eq!(ksql_heading(&cells, 5, Overflow::Wrap), "+-----+-----+\n|abcde|     |\n|fg   |     |\n+-----+-----+\n");
+    assert_eq!(ksql_row(&cells, 5, Overflow::Truncate), "|ab...|     |\n");
 }
 
 #[test]

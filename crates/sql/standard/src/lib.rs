@@ -18,6 +18,7 @@ mod bind;
 mod encoding;
 mod error;
 mod evaluation;
+mod explain;
 mod expression;
 mod function;
 mod functions;

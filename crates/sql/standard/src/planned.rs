@@ -6,10 +6,11 @@ use ottla_sql_language::standard::Query;
 
 use crate::bind::{BoundQuery, bind};
 use crate::error::PlanError;
+use crate::explain::explain;
 use crate::limits::Limits;
 use crate::plan::QueryPlan;
 use crate::rewrite::rewrite;
-use crate::run::run;
+use crate::run::{Pipeline, run};
 use crate::tables::{Host, Scan, Table};
 
 pub struct PlannedQuery {
@@ -32,6 +33,16 @@ impl PlannedQuery {
     /// The table scans that running the query performs.
     pub fn scans(&self) -> Vec<Scan> {
         self.scans.clone()
+    }
+
+    /// Describes the plan in lines of text. `tables` are those that it was planned with.
+    pub fn explain(&self, tables: &[Table]) -> Vec<String> {
+        explain(&self.program, tables)
+    }
+
+    /// Returns whether each record's rows are emitted at once, so that the scan may be endless.
+    pub fn is_streaming(&self) -> bool {
+        Pipeline::new(&self.program).is_some()
     }
 
     /// Runs the query, blocking until all rows are emitted or the host stops it.

@@ -18,6 +18,7 @@ use crate::output::Output;
 use crate::reading::MergeReader;
 use crate::run::QueryContext;
 use crate::table::{SamplingStop, Table};
+use crate::tail::Tail;
 
 /// A scan of up to this many records holds its rows until it has seen all types.
 const MAX_CHECKED_RECORDS: u64 = 1_000_000;
@@ -65,26 +66,28 @@ struct ActiveScan<'a> {
     has_record: bool,
 }
 
-pub(crate) struct Attempt<'a> {
+pub(crate) struct Attempt<'a, 't> {
     run: &'a QueryContext<'a>,
-    tables: &'a mut [Table],
+    tables: &'t mut [Table],
     watches: Vec<TableState>,
     interest: UsedFields,
     tasks: Vec<Task>,
     scanning: Option<ActiveScan<'a>>,
     /// Whether to verify the inferred schemas before showing rows. Done at most once.
-    checks_ahead: &'a mut bool,
+    checks_ahead: &'t mut bool,
     pub(crate) output: Output<'a>,
+    /// Set for a query with EMIT CHANGES.
+    pub(crate) tail: Option<Tail<'a>>,
 }
 
-impl<'a> Attempt<'a> {
+impl<'a, 't> Attempt<'a, 't> {
     pub(crate) fn new(
         run: &'a QueryContext<'a>,
-        tables: &'a mut [Table],
+        tables: &'t mut [Table],
         planned: &PlannedQuery,
         interest: &UsedFields,
-        checks_ahead: &'a mut bool,
-    ) -> anyhow::Result<Attempt<'a>> {
+        checks_ahead: &'t mut bool,
+    ) -> anyhow::Result<Attempt<'a, 't>> {
         let watch = |table: &Table| TableState { layout: table.layout(), has_warned_of_loss: false };
         let mut attempt = Attempt {
             run,
@@ -93,6 +96,7 @@ impl<'a> Attempt<'a> {
             interest: UsedFields { has_star: planned.has_star || interest.has_star, ..interest.clone() },
             tasks: Vec::new(),
             scanning: None,
+            tail: None,
             checks_ahead,
             output: Output::new(run, planned.schema.clone(), None),
         };
@@ -162,6 +166,12 @@ impl<'a> Attempt<'a> {
             table.sample_more(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
             return Err(RestartQuery.into());
         }
+        let needs_wider = is_wider
+            && (matches!(verdict, DecodeOutcome::Unreadable(_))
+                || !table.layout().reads_like(&watch.layout, |name| self.interest.names(name)));
+        if needs_wider && self.tail.as_ref().is_some_and(|tail| tail.prepare_resume(reading, table)) {
+            return Err(RestartQuery.into());
+        }
         if let Some(loss) = unknown.loss().filter(|_| !watch.has_warned_of_loss) {
             watch.has_warned_of_loss = true;
             output.warn_of_loss(&record, &loss)?;
@@ -185,6 +195,11 @@ impl<'a> Attempt<'a> {
         self.output.flush()?;
         let Some(scanning) = &mut self.scanning else { return Ok(false) };
         let has_more = scanning.reading.fetch()?;
+        if let Some(tail) = self.tail.as_mut().filter(|_| !has_more) {
+            self.output.release(self.tables)?;
+            tail.poll(&mut scanning.reading, &self.tables[scanning.table])?;
+            return Ok(self.output.wants_rows());
+        }
         let task = &mut self.tasks[scanning.task];
         task.is_done |= !has_more;
         // Offset gaps may mean compaction, or records deleted during the scan. A blocked sink can
@@ -201,7 +216,7 @@ impl<'a> Attempt<'a> {
     }
 }
 
-impl Host for Attempt<'_> {
+impl Host for Attempt<'_, '_> {
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()> {
         let task = self.task_of(scan)?;
         let layout = &self.watches[scan.table].layout;

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_java::json::Json;
 use ottla_sql_functions::{format_date, format_time, format_timestamp};
 use ottla_sql_language::{SqlType, Value, double_text};
+use ottla_wire::common::escape::quote_csv_text;
 
 pub type Cell = Json<'static>;
 
@@ -47,4 +48,15 @@ pub fn cell_text(cell: &Cell) -> String {
         }
         _ => cell.to_string(),
     }
+}
+
+/// Formats a line of CSV without its terminator. NULL is an empty cell, and nested values are JSON.
+pub fn csv_line(cells: &[Cell]) -> String {
+    let field = |cell: &Cell| match cell {
+        Cell::Null => String::new(),
+        Cell::String(text) if text.is_empty() || text.contains(|it: char| !it.is_alphanumeric() && it != '_') => quote_csv_text(text),
+        Cell::Array(_) | Cell::Object(_) => quote_csv_text(&cell.to_string()),
+        _ => cell_text(cell),
+    };
+    cells.iter().map(field).collect::<Vec<_>>().join(",")
 }

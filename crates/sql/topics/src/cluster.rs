@@ -11,6 +11,7 @@ use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 use crate::confinement::Confinement;
 
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+pub(crate) const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of a check for new partitions, which delays records.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -1,4 +1,4 @@
-//! Runs an `EMIT CHANGES` query on live topics, with the streaming engine.
+//! Runs an `EMIT CHANGES` query that aggregates, joins or reads a table, with the streaming engine.
 //!
 //! A single task reads all partitions, so joins and aggregations see all data. Tables are fully
 //! loaded first. A record that does not fit the inferred columns widens them and restarts the
@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::bail;
 use ottla_client::ConsumerRecord;
@@ -18,12 +18,12 @@ use ottla_sql_language::standard::parse_query;
 use ottla_streams::Batch;
 
 use crate::attempt::RestartQuery;
-use crate::cluster::OffsetRanges;
+use crate::cluster::{OffsetRanges, PARTITION_CHECK_INTERVAL};
 use crate::decoder::BlankValuePolicy;
 use crate::layout::Layout;
 use crate::mentions::names_in;
 use crate::naming::resolve_tables;
-use crate::output::Output;
+use crate::output::{Output, show_plan};
 use crate::reading::Record;
 use crate::run::QueryContext;
 use crate::stream_input::StreamInput;
@@ -31,10 +31,9 @@ use crate::table::{Table, add_aliases};
 
 /// The default window for a stream-stream join without WITHIN.
 const UNBOUNDED_JOIN_WINDOW: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
-const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until the query's limit, if any. Returns false if unreadable records were skipped.
-pub(crate) fn follow(run: &QueryContext<'_>, text: &str) -> anyhow::Result<bool> {
+pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyhow::Result<bool> {
     let mut query = parse(run, text)?;
     let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
     let mut tables = resolve_tables(run, &Vec::from_iter(relations.map(|relation| relation.source.clone())), text)?;
@@ -52,6 +51,9 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str) -> anyhow::Result<bool>
     }
     loop {
         let mut following = LiveQuery::new(run, &query, &interest, &mut tables)?;
+        if explains {
+            return show_plan(run, "ksqlDB", &following.query.schema, &following.query.explain().execution_plan);
+        }
         match following.run() {
             Ok(()) => return following.output.finish(following.tables),
             Err(error) if error.is::<RestartQuery>() => {}
@@ -70,7 +72,7 @@ fn parse(run: &QueryContext<'_>, text: &str) -> Result<Query, SqlError> {
         Ok(_) => Err(SqlError::new("This statement is not a query.")),
         Err(mut error) => {
             if parse_query(text, run.engine).is_ok() {
-                error.message += "\nA query with EMIT has only ksqlDB's clauses. Without EMIT, it has those of standard SQL.";
+                error.message += "\nWith EMIT, a query that aggregates, joins or reads a table has ksqlDB's grammar, not standard SQL.";
             }
             Err(error)
         }
@@ -154,6 +156,9 @@ impl<'a> LiveQuery<'a> {
             let mut spans = OffsetRanges::new();
             self.tables.iter().filter(|table| table.source().kind == kind).for_each(|table| spans.extend(table.snapshot.spans.clone()));
             spans.retain(|partition, _| !all.contains_key(partition));
+            if kind == SourceKind::Stream && run.request.starts_at_end {
+                spans.values_mut().for_each(|span| span.start = span.end);
+            }
             let mut reading = run.read(&spans, self.query.sources.iter().any(|source| source.schema.headers().next().is_some()))?;
             while self.output.wants_rows() && reading.fetch()? {
                 while self.output.wants_rows() && reading.advance() {

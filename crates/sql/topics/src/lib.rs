@@ -3,8 +3,8 @@
 //! [`Topics`] runs a query on a `worker` thread, whose `output` goes to a [`Sink`]; `run` holds its
 //! context. `naming` resolves each name to a `table`, and `inferred` infers the columns of
 //! undeclared topics. `answer` plans the query, and each `attempt` feeds it records from `reading`
-//! through `decoder`. `follow` runs `EMIT CHANGES` queries. [`ServerCatalog`] decides whether a
-//! local server should run a statement instead.
+//! through `decoder`. `follow` runs the `EMIT CHANGES` queries that need state. [`ServerCatalog`]
+//! decides whether a server should run a statement instead.
 //!
 //! Invariant: nothing here changes the cluster or the registry.
 //!
@@ -17,6 +17,7 @@ mod cluster;
 mod confinement;
 mod decoder;
 mod follow;
+mod function_help;
 mod inferred;
 mod layout;
 mod links;
@@ -26,19 +27,26 @@ mod output;
 mod reading;
 mod run;
 mod server_catalog;
+mod spelling;
 mod stand_in;
 mod statement;
 mod stream_input;
 mod table;
+mod tail;
 #[cfg(test)]
 mod tests;
 mod topics;
 mod worker;
 
-pub use self::cell::{Cell, cell_of, cell_text};
+pub use self::cell::{Cell, cell_of, cell_text, csv_line};
 pub use self::confinement::{Confinement, DiskLimitExceeded};
+pub use self::function_help::standard_function_help;
 pub use self::links::without_links;
-pub use self::server_catalog::ServerCatalog;
-pub use self::statement::{AnyType, ensure_semicolon, is_ad_hoc, normalize_for_direct, source_words, sources_in, with_quoted_topics};
-pub use self::topics::{Description, FIXED_CONFIG, Request, Topics, consumer_config};
+pub use self::run::Request;
+pub use self::server_catalog::{Route, ServerCatalog};
+pub use self::statement::{
+    AnyType, ensure_semicolon, has_query, is_ad_hoc, is_standard, normalize_for_direct, parse_standard, source_words, sources_in,
+    with_quoted_topics,
+};
+pub use self::topics::{Description, FIXED_CONFIG, Topics, consumer_config};
 pub use self::worker::{Progress, Sink};

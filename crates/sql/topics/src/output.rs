@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_sql::OutputRow;
-use ottla_sql_language::{LogicalSchema, Row};
+use ottla_sql_language::{Column, LogicalSchema, Row, SqlType, Value};
 
 use crate::reading::Record;
-use crate::run::QueryContext;
+use crate::run::{QueryContext, Request};
+use crate::spelling::{json_case_warning, with_original_case};
 use crate::table::Table;
 use crate::worker::Event;
 
@@ -44,6 +45,15 @@ struct BufferedOutput {
     warnings: Vec<String>,
 }
 
+/// Sends the result of EXPLAIN, with a row for each line.
+pub(crate) fn show_plan(run: &QueryContext<'_>, dialect: &str, schema: &LogicalSchema, plan: &str) -> anyhow::Result<bool> {
+    let mut output = Output::new(run, LogicalSchema::new(vec![Column::value("PLAN", SqlType::String)]), None);
+    for line in format!("Dialect: {dialect}\nColumns: {schema}\n{plan}").lines() {
+        output.show(vec![Value::String(line.replace('\t', " ").into())], false)?;
+    }
+    output.finish(&[])
+}
+
 impl<'a> Output<'a> {
     pub(crate) fn new(run: &'a QueryContext<'a>, schema: LogicalSchema, limit: Option<u64>) -> Output<'a> {
         Output {
@@ -58,6 +68,16 @@ impl<'a> Output<'a> {
             empty: 0,
             skipped: HashSet::new(),
         }
+    }
+
+    /// Prepares for a continuous query's next attempt, whose columns may have wider types.
+    pub(crate) fn resumed(mut self, schema: LogicalSchema, limit: Option<u64>, tables: &[Table]) -> anyhow::Result<Output<'a>> {
+        if self.is_held() {
+            return Ok(Output::new(self.run, schema, limit));
+        }
+        self.flush()?;
+        self.schema = schema;
+        self.begin(tables).map(|()| self)
     }
 
     pub(crate) fn is_held(&self) -> bool {
@@ -105,9 +125,17 @@ impl<'a> Output<'a> {
         offers().filter_map(|offer| offer.hint()).try_for_each(|hint| worker.send(Event::Notice(hint)))?;
         let hidden = offers().flat_map(|offer| offer.hidden_fields());
         hidden.chain(held.warnings).try_for_each(|warning| worker.send(Event::Warning(warning)))?;
-        worker.send(Event::Begin(self.schema.clone()))?;
+        self.begin(tables)?;
         self.bytes = 0;
         worker.send(Event::Rows(std::mem::take(&mut self.rows)))
+    }
+
+    fn begin(&self, tables: &[Table]) -> anyhow::Result<()> {
+        let worker = self.run.worker;
+        let Request { text, keeps_case, .. } = self.run.request;
+        let columns = Vec::from_iter(tables.iter().flat_map(|table| Vec::from_iter(table.layout().members().cloned())));
+        json_case_warning(&columns, text).into_iter().try_for_each(|warning| worker.send(Event::Warning(warning)))?;
+        worker.send(Event::Begin(if *keeps_case { with_original_case(&self.schema, &columns, text) } else { self.schema.clone() }))
     }
 
     pub(crate) fn warn(&mut self, warning: String) -> anyhow::Result<()> {

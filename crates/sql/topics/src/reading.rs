@@ -255,6 +255,38 @@ impl<'a> MergeReader<'a> {
         Ok(!self.heads.is_empty())
     }
 
+    /// Starts a scan of the records after `spans`, which only [`MergeReader::poll_new_records`] extends.
+    pub(crate) fn seek_to_ends(&mut self, spans: &OffsetRanges) -> anyhow::Result<()> {
+        let endless = spans.iter().map(|(partition, span)| (partition.clone(), span.end..i64::MAX)).collect();
+        *self = MergeReader::new(self.cluster, self.worker, &endless, self.keeps_headers)?;
+        self.lanes.iter_mut().for_each(|lane| lane.span.end = lane.span.start);
+        Ok(())
+    }
+
+    /// Extends the scan by the records that arrive in one poll.
+    pub(crate) fn poll_new_records(&mut self) -> anyhow::Result<()> {
+        let (lanes, cluster, keeps_headers) = (&mut self.lanes, self.cluster, self.keeps_headers);
+        let visit = |lent: &LentRecord<'_>| {
+            let Ok(index) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition)) else { return };
+            let lane = &mut lanes[index];
+            lane.push(lent, keeps_headers);
+            lane.position = lent.record.offset.saturating_add(1);
+            lane.span.end = lane.position;
+        };
+        self.worker.wait(async { Ok(cluster.consumer.poll_visit(POLL_TIMEOUT, visit).await.map(drop)?) })?;
+        self.fetch()?;
+        self.worker.set_progress(None);
+        Ok(())
+    }
+
+    /// Returns each partition's first unprocessed offset. The current record counts as unprocessed.
+    pub(crate) fn next_offsets(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
+        self.lanes.iter().enumerate().map(|(index, lane)| {
+            let next = if index == self.current.0 { Some(&self.current.2) } else { lane.waiting.front() };
+            (lane.partition.clone(), next.map_or(lane.position.min(lane.span.end), |slot| slot.offset))
+        })
+    }
+
     pub(crate) fn has_ended(&self) -> bool {
         self.lanes.iter().all(|lane| lane.waiting.is_empty() && lane.is_fetched())
     }

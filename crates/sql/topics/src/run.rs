@@ -28,11 +28,25 @@ impl SessionClients {
     }
 }
 
+#[derive(Clone, Default)]
+pub struct Request {
+    /// A query or its EXPLAIN. In ksqlDB's dialect, error spans refer to the text with quoted topics.
+    pub text: String,
+    /// The session properties from `SET`.
+    pub properties: Properties,
+    pub row_limit: Option<u64>,
+    /// Whether names are spelled as in the records, instead of in upper case.
+    pub keeps_case: bool,
+    /// Whether `EMIT CHANGES` skips the records that a stream already has.
+    pub starts_at_end: bool,
+}
+
 pub(crate) struct QueryContext<'a> {
     pub(crate) shared: &'a SessionClients,
     pub(crate) worker: &'a Worker,
     pub(crate) engine: &'a Engine,
     pub(crate) properties: &'a Properties,
+    pub(crate) request: &'a Request,
     pub(crate) settings: AdHocSettings,
     pub(crate) row_limit: Option<u64>,
 }

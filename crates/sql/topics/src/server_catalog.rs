@@ -1,53 +1,82 @@
-//! Decides whether a statement goes to an auto-detected server or directly to the topics.
+//! Decides whether a statement runs on the topics, or on a server that the user has not named.
 //!
-//! A statement goes to the server if it references a server source, or if that is unclear.
+//! Invariant: the route is chosen before the statement runs, and a rejection never changes it.
+//! docs/sql/shell.md states the rule.
 
 use ottla_java::json::Json;
-use ottla_sql_language::Name;
+use ottla_sql_functions::function;
+use ottla_sql_language::{Name, NoTypes};
 
+use crate::function_help::standard_function_help;
 use crate::stand_in::{self, items, text};
-use crate::statement::{is_ad_hoc, sources_in};
+use crate::statement::{called_names, parse_standard, sources_in, uses_standard_engine};
 use crate::topics::Topics;
 
-/// The cluster id, streams and tables reported by a SQL server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// The statement names none of the server's streams and tables.
+    Topics,
+    /// The query reads the topics of the server's sources, with their declared columns.
+    DeclaredTopics,
+    /// Has a notice if the user could expect standard SQL.
+    Server(Option<String>),
+}
+
+/// The cluster id, streams, tables and functions reported by a SQL server.
 pub struct ServerCatalog {
     cluster_id: String,
     descriptions: Vec<Json<'static>>,
+    /// The user-defined functions of a ksqlDB server.
+    custom_functions: Vec<String>,
 }
 
 impl ServerCatalog {
-    pub const STATEMENTS: &str = "DESCRIBE STREAMS; DESCRIBE TABLES;";
+    pub const STATEMENTS: &str = "DESCRIBE STREAMS; DESCRIBE TABLES; SHOW FUNCTIONS;";
 
     /// Parses the server's responses to `/info` and [`ServerCatalog::STATEMENTS`].
     pub fn new<'a>(info: impl Into<Json<'a>>, described: impl Into<Json<'a>>) -> ServerCatalog {
         let (info, described) = (info.into(), described.into());
-        let descriptions =
-            items(&described).iter().flat_map(|entity| items(&entity["sourceDescriptions"])).cloned().map(Json::into_owned).collect();
-        ServerCatalog { cluster_id: text(&info["KsqlServerInfo"]["kafkaClusterId"]), descriptions }
+        let listed = |member: &'static str| items(&described).iter().flat_map(move |entity| items(&entity[member]));
+        let functions = listed("functions").map(|listed| text(&listed["name"]).to_uppercase());
+        ServerCatalog {
+            cluster_id: text(&info["KsqlServerInfo"]["kafkaClusterId"]),
+            descriptions: listed("sourceDescriptions").cloned().map(Json::into_owned).collect(),
+            custom_functions: functions.filter(|name| function(name).is_none()).collect(),
+        }
     }
 
-    /// Whether the statement has sources, all unknown to the server. This is a precondition of
-    /// [`ServerCatalog::should_run_directly`] that needs no broker connection.
-    pub fn knows_no_source_of(&self, statement: &str) -> bool {
-        let is_known = |name: &Name| self.descriptions.iter().any(|known| text(&known["name"]).eq_ignore_ascii_case(name));
-        sources_in(statement).is_some_and(|names| !names.is_empty() && !names.iter().any(is_known))
+    /// Returns whether a statement needs [`ServerCatalog::route`]. All others run on the server.
+    pub fn may_bypass_server(statement: &str) -> bool {
+        sources_in(statement).is_some() || standard_function_help(statement).is_some()
     }
 
-    /// Whether a statement names only topics, and so runs directly as it would without a server.
-    pub async fn should_run_directly(&self, topics: &Topics, statement: &str) -> bool {
-        self.knows_no_source_of(statement) && self.has_sources(topics, &sources_in(statement).unwrap_or_default()).await
+    /// Chooses the route, and declares the sources that it needs in `topics`, which is `None` if
+    /// the brokers are unreachable.
+    pub async fn route(&self, topics: Option<&mut Topics>, statement: &str) -> Route {
+        let names = sources_in(statement).unwrap_or_default();
+        let is_declared = names.iter().any(|name| self.description(name).is_some());
+        let is_table = |name: &Name| self.description(name).is_some_and(|source| source["type"].as_str() == Some("TABLE"));
+        if is_declared && !uses_standard_engine(statement, is_table) {
+            return Route::Server(None);
+        }
+        let server = |reason: &str| Route::Server(Some(format!("the server runs this statement in ksqlDB's dialect, because {reason}")));
+        let Some(topics) = topics else { return server("its brokers cannot be reached from here") };
+        if !topics.admin().describe_cluster(false).await.is_ok_and(|cluster| cluster.cluster_id.as_ref() == Some(&self.cluster_id)) {
+            return server("it uses another cluster");
+        }
+        if !is_declared {
+            return Route::Topics;
+        }
+        if parse_standard(statement, &NoTypes).is_err() || called_names(statement).iter().any(|name| self.custom_functions.contains(name)) {
+            return server("it uses a custom type or function");
+        }
+        match stand_in::declare(topics, &names, &self.descriptions).await {
+            true => Route::DeclaredTopics,
+            false => server("only the server can decode its streams and tables"),
+        }
     }
 
-    /// Declares the server's sources locally. Returns whether the query can then run directly.
-    pub async fn stand_in(&self, topics: &mut Topics, statement: &str) -> bool {
-        let Some(names) = sources_in(statement).filter(|_| is_ad_hoc(statement)) else { return false };
-        stand_in::declare(topics, &names, &self.descriptions).await && self.has_sources(topics, &names).await
-    }
-
-    /// Whether `topics` is on the server's cluster, and every name is a source or a topic.
-    async fn has_sources(&self, topics: &Topics, names: &[Name]) -> bool {
-        let (Ok(cluster), Ok(all)) = (topics.admin().describe_cluster(false).await, topics.names().await) else { return false };
-        let is_there = |name: &Name| topics.engine().source(name).is_some() || all.iter().any(|topic| Topics::matches_topic(name, topic));
-        cluster.cluster_id.as_deref() == Some(&self.cluster_id) && names.iter().all(is_there)
+    fn description(&self, name: &str) -> Option<&Json<'static>> {
+        self.descriptions.iter().find(|known| text(&known["name"]).eq_ignore_ascii_case(name))
     }
 }

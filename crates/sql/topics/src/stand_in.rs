@@ -1,4 +1,4 @@
-//! Redeclares a server's sources locally, to run a query that the server rejects.
+//! Redeclares a server's sources locally, so that a query can read their topics.
 
 use ottla_java::json::Json;
 use ottla_sql::{Properties, Source};

@@ -1,14 +1,61 @@
 //! Inspects and normalizes a statement's text before planning.
 
+use ottla_sql_functions::{FunctionKind, function};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::lexer::{Token, TokenKind, tokens};
-use ottla_sql_language::standard::{is_query, parse_query};
-use ottla_sql_language::{Name, NoTypes, SqlType, TypeRegistry, parse_statement, quoted};
+use ottla_sql_language::standard::{Query, is_query, parse_query};
+use ottla_sql_language::{Name, NoTypes, SqlResult, SqlType, TypeRegistry, parse_statement, quoted};
 
-/// Returns whether this is a query without EMIT, which has the grammar of standard SQL.
+/// Returns whether this is a query without EMIT, which ends by itself.
 pub fn is_ad_hoc(statement: &str) -> bool {
     let words: Vec<Token<'_>> = tokens(statement).filter(|token| !token.is_trivia()).collect();
     is_query(statement) && !words.windows(2).any(|pair| pair[0].is("EMIT") && (pair[1].is("CHANGES") || pair[1].is("FINAL")))
+}
+
+/// Splits off a leading EXPLAIN. Returns whether there is one, and the query at its old position.
+pub(crate) fn split_explain(statement: &str) -> (bool, String) {
+    let mut query = statement.to_owned();
+    let word = tokens(statement).find(|token| !token.is_trivia()).filter(|token| token.is("EXPLAIN"));
+    if let Some(word) = &word {
+        query.replace_range(word.place.start as usize..word.place.end as usize, &" ".repeat(word.text.len()));
+    }
+    (word.is_some(), query)
+}
+
+/// Returns whether this is a query or the EXPLAIN of one.
+pub fn has_query(statement: &str) -> bool {
+    is_query(&split_explain(statement).1)
+}
+
+/// Returns the uppercased words that precede a parenthesis, which include all called functions.
+pub(crate) fn called_names(statement: &str) -> Vec<String> {
+    let words: Vec<Token<'_>> = tokens(statement).filter(|token| !token.is_trivia()).collect();
+    words.windows(2).filter(|pair| pair[1].is("(")).map(|pair| pair[0].unquoted().to_uppercase()).collect()
+}
+
+/// Returns whether a statement has the grammar of standard SQL: any query or its EXPLAIN, except
+/// one with EMIT that aggregates or joins sources, which needs the streaming engine's state.
+pub fn is_standard(statement: &str) -> bool {
+    let (_, query) = split_explain(statement);
+    let words: Vec<Token<'_>> = tokens(&query).filter(|token| !token.is_trivia()).collect();
+    let is_at = |index: usize, word: &str| words.get(index).is_some_and(|token| token.is(word));
+    let needs_state = |at: usize| {
+        let joins_source = is_at(at, "JOIN") && !is_at(at + 1, "LATERAL") && !is_at(at + 2, "(");
+        joins_source || is_at(at, "GROUP") && is_at(at + 1, "BY") || is_at(at, "EMIT") && is_at(at + 1, "FINAL")
+    };
+    let is_aggregate = |name: &String| function(name).is_some_and(|function| function.kind == FunctionKind::Aggregate);
+    is_ad_hoc(&query) || is_query(&query) && !(0..words.len()).any(needs_state) && !called_names(&query).iter().any(is_aggregate)
+}
+
+/// Parses the query of a statement for which [`is_standard`] holds.
+pub fn parse_standard(statement: &str, types: &dyn TypeRegistry) -> SqlResult<Query> {
+    parse_query(&split_explain(statement).1, types)
+}
+
+/// Returns whether the standard engine runs a statement. It cannot follow a table, whose changelog
+/// has updates and deletions.
+pub(crate) fn uses_standard_engine(statement: &str, is_table: impl Fn(&Name) -> bool) -> bool {
+    is_standard(statement) && (is_ad_hoc(&split_explain(statement).1) || !sources_in(statement).unwrap_or_default().iter().any(is_table))
 }
 
 /// Returns the byte ranges of possible topic names after `FROM`, `JOIN` or `DESCRIBE`.
@@ -46,9 +93,9 @@ pub fn ensure_semicolon(statement: &str) -> String {
     format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])
 }
 
-/// Normalizes a statement for direct execution. Ad-hoc queries need no topic quoting.
+/// Normalizes a statement for direct execution. Standard SQL needs no topic quoting.
 pub fn normalize_for_direct(statement: &str) -> String {
-    if is_ad_hoc(statement) { ensure_semicolon(statement) } else { with_quoted_topics(&ensure_semicolon(statement)) }
+    if is_standard(statement) { ensure_semicolon(statement) } else { with_quoted_topics(&ensure_semicolon(statement)) }
 }
 
 /// Accepts any type name, because an earlier statement may create it.
@@ -60,12 +107,12 @@ impl TypeRegistry for AnyType {
     }
 }
 
-/// Returns the sources of a query or a `DESCRIBE`.
+/// Returns the sources of a query, its `EXPLAIN` or a `DESCRIBE`.
 pub fn sources_in(statement: &str) -> Option<Vec<Name>> {
-    if is_ad_hoc(statement) {
-        return Some(parse_query(&ensure_semicolon(statement), &AnyType).ok()?.tables().into_iter().map(|table| table.name).collect());
+    if is_standard(statement) {
+        return Some(parse_standard(&ensure_semicolon(statement), &AnyType).ok()?.tables().into_iter().map(|table| table.name).collect());
     }
-    match parse_statement(&normalize_for_direct(statement), &NoTypes).ok()? {
+    match parse_statement(&normalize_for_direct(&split_explain(statement).1), &NoTypes).ok()? {
         Statement::Query(query) => {
             let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
             Some(relations.map(|relation| relation.source.name.clone()).collect())

@@ -7,7 +7,7 @@ use ottla_client::internal::replication_factor;
 use ottla_client::{Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer};
 use ottla_sql::{Engine, MemoryTopics, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
-use ottla_sql_language::ast::{Identifier, Statement};
+use ottla_sql_language::ast::{Identifier, SourceKind, Statement};
 use ottla_sql_language::{LogicalSchema, SqlError, SqlResult, Value};
 
 use crate::answer::run_ad_hoc_query;
@@ -17,8 +17,8 @@ use crate::follow::follow;
 use crate::inferred::InferredTopic;
 use crate::links::without_links;
 use crate::naming::{self, resolve_tables};
-use crate::run::{QueryContext, SessionClients};
-use crate::statement::{is_ad_hoc, with_quoted_topics};
+use crate::run::{QueryContext, Request, SessionClients};
+use crate::statement::{split_explain, uses_standard_engine, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
 
 /// Consumer properties that a session cannot override.
@@ -41,14 +41,6 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
 pub struct Topics {
     shared: Arc<SessionClients>,
     engine: Engine,
-}
-
-pub struct Request<'a> {
-    /// With `EMIT CHANGES`, error spans refer to the output of [`with_quoted_topics`].
-    pub text: &'a str,
-    /// The session properties from `SET`.
-    pub properties: &'a Properties,
-    pub row_limit: Option<u64>,
 }
 
 pub struct Description {
@@ -134,31 +126,35 @@ impl Topics {
             let table = resolve_tables(run, &[name], &text)?.remove(0);
             Ok(Description { source: Arc::clone(table.source()), hint: table.offer().and_then(InferredTopic::hint) })
         };
-        self.run(&Properties::new(), None, describe, &mut NullSink).await
+        self.run(Request::default(), describe, &mut NullSink).await
     }
 
     /// Runs a query. Returns false if unreadable records were skipped, and a [`SqlError`] if the
     /// query is invalid. Dropping the future cancels the query.
-    pub async fn answer(&self, request: Request<'_>, sink: &mut impl Sink) -> anyhow::Result<bool> {
-        let text = request.text.to_owned();
-        let query = move |run: &QueryContext<'_>| {
-            if is_ad_hoc(&text) { run_ad_hoc_query(run, &text) } else { follow(run, &with_quoted_topics(&text)) }
+    pub async fn answer(&self, request: Request, sink: &mut impl Sink) -> anyhow::Result<bool> {
+        let query = |run: &QueryContext<'_>| {
+            let (explains, text) = split_explain(&run.request.text);
+            match uses_standard_engine(&text, |name| run.engine.source(name).is_some_and(|source| source.kind == SourceKind::Table)) {
+                true => run_ad_hoc_query(run, &text, explains),
+                false => follow(run, &with_quoted_topics(&text), explains),
+            }
         };
-        self.run(request.properties, request.row_limit, query, sink).await
+        self.run(request, query, sink).await
     }
 
     async fn run<T: Send + 'static>(
         &self,
-        properties: &Properties,
-        row_limit: Option<u64>,
+        request: Request,
         work: impl FnOnce(&QueryContext<'_>) -> anyhow::Result<T> + Send + 'static,
         sink: &mut impl Sink,
     ) -> anyhow::Result<T> {
-        let (shared, engine, properties) = (Arc::clone(&self.shared), self.engine.clone(), properties.clone());
-        let settings = engine.ad_hoc_settings(&properties)?;
+        let (shared, engine) = (Arc::clone(&self.shared), self.engine.clone());
+        let settings = engine.ad_hoc_settings(&request.properties)?;
         let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
         let job = move |worker: &Worker| {
-            let outcome = work(&QueryContext { shared: &shared, worker, engine: &engine, properties: &properties, settings, row_limit });
+            let (properties, row_limit) = (&request.properties, request.row_limit);
+            let outcome =
+                work(&QueryContext { shared: &shared, worker, engine: &engine, properties, request: &request, settings, row_limit });
             shared.cluster.rest();
             drop(query_lock);
             outcome
@@ -174,7 +170,7 @@ impl Topics {
 
 /// A compile-time check that these futures are `Send`, which servers require.
 #[expect(dead_code, reason = "the compiler checks it")]
-fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Identifier, sink: &'a mut NullSink) -> impl Send + 'a {
+fn futures_are_send<'a>(topics: &'a Topics, request: Request, name: &'a Identifier, sink: &'a mut NullSink) -> impl Send + 'a {
     (topics.answer(request, sink), topics.describe(name, ""), topics.names())
 }
 

@@ -29,7 +29,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Receives a query's results. Returning an error ends the query.
 pub trait Sink {
-    /// Called once, before the first row.
+    /// Called before the first row, and again if the columns of a continuous query are widened.
     fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()>;
 
     /// Receives a row. Tombstones occur only with `EMIT CHANGES`.

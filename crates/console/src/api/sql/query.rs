@@ -2,17 +2,16 @@
 
 use ottla_sql_language::ast::{Listing, Statement};
 use ottla_sql_language::parse_statement;
-use ottla_sql_topics::{AnyType, ServerCatalog, is_ad_hoc};
+use ottla_sql_topics::{AnyType, Route, ServerCatalog, is_ad_hoc};
 use serde_json::{Value, json};
 
 use super::rows::{QueryBackend, ResultBuffer};
 use super::server;
-use super::statements::{Effect, ScriptStatement, described_topic, shorten_error, split_script};
+use super::statements::{Effect, ScriptStatement, shorten_error, split_script};
 use super::topics::Reader;
 use crate::call::{ApiCall, EventStream};
 use crate::fields::{Fields, invalid_field};
-use crate::problem::{Cause, Result};
-use crate::rest::RestClient;
+use crate::problem::Result;
 
 /// Splits a read-only script into its query and the preceding declarations. Returns `None` if it
 /// makes changes. Without a SQL server, declarations apply only to this query.
@@ -25,7 +24,8 @@ fn as_query<'a>(call: &ApiCall, steps: &'a [ScriptStatement]) -> Option<(&'a Scr
 pub(crate) async fn script_kind(call: &ApiCall) -> Result<Value> {
     let steps = split_script(call.text("sql")?)?;
     let query = as_query(call, &steps).map(|(query, _)| query);
-    Ok(json!({"isChange": query.is_none(), "isEndless": query.is_some_and(|it| it.does == Effect::Select && !is_ad_hoc(&it.text))}))
+    let can_export = query.is_some_and(|query| is_ad_hoc(&query.text));
+    Ok(json!({"isChange": query.is_none(), "isEndless": query.is_some_and(ScriptStatement::is_endless), "canExport": can_export}))
 }
 
 pub(crate) async fn query(call: &ApiCall, events: &EventStream) -> Result<()> {
@@ -37,53 +37,46 @@ pub(crate) async fn query(call: &ApiCall, events: &EventStream) -> Result<()> {
 async fn route_query(call: &ApiCall, query: &ScriptStatement, declarations: &[ScriptStatement], events: &EventStream) -> Result<()> {
     let (text, has_server) = (&query.text, call.clients().settings.sql.is_some());
     if !has_server && let Ok(Statement::List(Listing::Topics { all, .. })) = parse_statement(text, &AnyType) {
-        return Reader::connect(call).await?.send_topic_list(all, events).await;
+        return Reader::connect(call, false).await?.send_topic_list(all, events).await;
     }
-    if !is_ad_hoc(text) && described_topic(text).is_none() {
-        return run_on_server(call, call.clients().sql().await?, query, events).await;
+    let mut answer = ResultBuffer::new(QueryBackend::Server);
+    if call.flag("asCsv")? {
+        if !is_ad_hoc(text) {
+            return Err(invalid_field("sql", "a query without EMIT in an export"));
+        }
+        answer.csv = Some(String::new());
     }
-    let mut answer = ResultBuffer::new(QueryBackend::Topics);
-    let (rest, catalog) = match server_with_catalog(call).await {
-        Ok(known) => known,
+    if !ServerCatalog::may_bypass_server(text) {
+        return run_on_server(call, query, answer, events).await;
+    }
+    let mut reader = Reader::connect(call, query.is_endless()).await;
+    let route = match server::fetch_catalog(call).await {
+        Ok(catalog) => catalog.route(reader.as_mut().ok().map(Reader::topics_mut), text).await,
         Err(problem) => {
             if has_server {
                 answer.warn(&format!("{} Names therefore refer to topics, not to that server's streams or tables.", problem.message));
             }
-            let mut reader = Reader::connect(call).await?;
-            reader.declare(declarations).await?;
-            return reader.send(query, answer, events).await;
+            Route::Topics
         }
     };
-    if catalog.knows_no_source_of(text) {
-        let reader = Reader::connect(call).await?;
-        if catalog.should_run_directly(reader.topics(), text).await {
-            return reader.send(query, answer, events).await;
+    answer.origin = match route {
+        Route::Topics => QueryBackend::Topics,
+        Route::DeclaredTopics => QueryBackend::DeclaredTopics,
+        Route::Server(notice) => {
+            drop(reader);
+            notice.iter().for_each(|notice| answer.notice(notice));
+            return run_on_server(call, query, answer, events).await;
         }
-    }
-    if query.does == Effect::Describe {
-        return server::send_description(rest, text, events).await;
-    }
-    match server::start_query(call, rest, text).await {
-        Ok(lines) => server::send_rows(lines, text, events).await,
-        Err(refusal) if matches!(refusal.cause, Cause::Invalid | Cause::NotFound | Cause::Failed) => {
-            let mut reader = Reader::connect(call).await?;
-            match catalog.stand_in(reader.topics_mut(), text).await {
-                true => reader.send(query, ResultBuffer::new(QueryBackend::Fallback), events).await,
-                false => Err(refusal),
-            }
-        }
-        Err(problem) => Err(problem),
-    }
+    };
+    let mut reader = reader?;
+    reader.declare(declarations).await?;
+    reader.send(query, answer, events).await
 }
 
-async fn run_on_server(call: &ApiCall, rest: &RestClient, query: &ScriptStatement, events: &EventStream) -> Result<()> {
-    match query.does {
-        Effect::Describe => server::send_description(rest, &query.text, events).await,
-        _ => server::send_rows(server::start_query(call, rest, &query.text).await?, &query.text, events).await,
-    }
-}
-
-async fn server_with_catalog(call: &ApiCall) -> Result<(&RestClient, ServerCatalog)> {
+async fn run_on_server(call: &ApiCall, query: &ScriptStatement, answer: ResultBuffer, events: &EventStream) -> Result<()> {
     let rest = call.clients().sql().await?;
-    Ok((rest, server::fetch_catalog(rest).await?))
+    match query.does {
+        Effect::Describe => server::send_description(rest, &query.text, answer, events).await,
+        _ => server::send_rows(server::start_query(call, rest, &query.text).await?, &query.text, answer, events).await,
+    }
 }

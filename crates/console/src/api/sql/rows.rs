@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_connect_cli::internal::mask_url_passwords;
 use ottla_sql_language::is_secret_name;
+use ottla_sql_topics::{Cell, csv_line};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
@@ -12,7 +13,11 @@ use crate::fields::str_or_empty;
 use crate::problem::Result;
 
 pub(super) const EVENT_INTERVAL: Duration = Duration::from_millis(200);
-pub(super) const MAX_ROWS: usize = 1000;
+const MAX_ROWS: usize = 1000;
+/// The maximum rows per push query event. The first events, with the backlog, may have more.
+const MAX_ROWS_PER_EVENT: usize = 50;
+const MAX_EXPORTED_ROWS: usize = 100_000;
+const MAX_EXPORTED_BYTES: usize = 16 << 20;
 /// The size limit of a result. Each cell is counted with [`CELL_OVERHEAD`].
 const MAX_BYTES: usize = 4 << 20;
 const CELL_OVERHEAD: usize = 64;
@@ -23,15 +28,16 @@ const MAX_WARNINGS: usize = 50;
 pub(super) enum QueryBackend {
     Server,
     Topics,
-    /// Runs directly on the topics with the server's columns, because the server rejected the
-    /// query.
-    Fallback,
+    /// The topics of the server's streams and tables, with their declared columns.
+    DeclaredTopics,
 }
 
 /// Buffers query results between server-sent events.
 pub(super) struct ResultBuffer {
-    origin: QueryBackend,
-    pub(super) columns: Value,
+    pub(super) origin: QueryBackend,
+    /// In an export, the unsent part of the file, which replaces `rows`.
+    pub(super) csv: Option<String>,
+    columns: Value,
     rows: Vec<Value>,
     warnings: Vec<Value>,
     notices: Vec<Value>,
@@ -49,6 +55,7 @@ impl ResultBuffer {
     pub(super) fn new(origin: QueryBackend) -> ResultBuffer {
         ResultBuffer {
             origin,
+            csv: None,
             columns: Value::Null,
             rows: Vec::new(),
             warnings: Vec::new(),
@@ -62,30 +69,58 @@ impl ResultBuffer {
         }
     }
 
+    /// Sets the name and type of each column.
+    pub(super) fn set_columns(&mut self, columns: Vec<(&str, &str)>) {
+        if let Some(csv) = &mut self.csv {
+            let names = Vec::from_iter(columns.iter().map(|(name, _)| Cell::String((*name).to_owned().into())));
+            // The byte order mark makes Excel read the file as UTF-8.
+            *csv = format!("\u{feff}{}\r\n", csv_line(&names));
+        }
+        self.columns = columns.into_iter().map(|(name, kind)| json!({"name": cell(name), "type": kind})).collect();
+    }
+
+    pub(super) fn max_rows(&self) -> usize {
+        if self.csv.is_some() { MAX_EXPORTED_ROWS } else { MAX_ROWS }
+    }
+
     /// Adds a row of a bounded result. `cells` is called only below the size limits.
-    pub(super) fn add(&mut self, cells: impl FnOnce() -> Vec<Value>) {
-        self.is_cut |= self.row_count == MAX_ROWS || self.bytes >= MAX_BYTES;
-        if !self.is_cut {
-            let cells = cells();
+    pub(super) fn add(&mut self, cells: impl FnOnce() -> Vec<Cell>) {
+        self.is_cut |= self.row_count == self.max_rows() || self.bytes >= if self.csv.is_some() { MAX_EXPORTED_BYTES } else { MAX_BYTES };
+        if self.is_cut {
+            return;
+        }
+        self.row_count += 1;
+        if let Some(csv) = &mut self.csv {
+            let line = csv_line(&cells());
+            self.bytes += line.len();
+            csv.extend([line.as_str(), "\r\n"]);
+        } else {
+            let cells: Vec<Value> = cells().iter().map(displayed).collect();
             self.bytes += cells.iter().map(|cell| str_or_empty(cell).len() + CELL_OVERHEAD).sum::<usize>();
-            self.add_push_row(cells);
+            self.rows.push(cells.into());
         }
     }
 
-    /// Adds a push query row. The browser keeps only the newest rows.
-    pub(super) fn add_push_row(&mut self, cells: Vec<Value>) {
-        self.row_count += 1;
-        self.rows.push(cells.into());
+    /// Adds a push query row, and drops the oldest if the next event is full.
+    pub(super) fn add_push_row(&mut self, cells: &[Cell]) {
+        if self.rows.len() >= self.push_capacity() {
+            self.rows.remove(0);
+            self.skipped += 1;
+        } else {
+            self.row_count += 1;
+        }
+        self.rows.push(cells.iter().map(displayed).collect());
     }
 
-    pub(super) fn row_count(&self) -> usize {
-        self.row_count
+    /// Returns how many push query rows fit in the next event.
+    pub(super) fn push_capacity(&self) -> usize {
+        MAX_ROWS.saturating_sub(self.row_count - self.rows.len()).max(MAX_ROWS_PER_EVENT)
     }
 
     /// Adds the result of a SHOW, DESCRIBE or EXPLAIN statement.
     pub(super) fn add_entity(&mut self, entity: &Value) {
         let (columns, rows) = tabulate(entity);
-        self.columns = columns.iter().map(|name| json!({"name": name, "type": "STRING"})).collect();
+        self.set_columns(columns.iter().map(|name| (name.as_str(), "STRING")).collect());
         rows.into_iter().for_each(|row| self.add(|| row));
     }
 
@@ -113,12 +148,15 @@ impl ResultBuffer {
         let origin = match self.origin {
             QueryBackend::Server => "server",
             QueryBackend::Topics => "topics",
-            QueryBackend::Fallback => "standIn",
+            QueryBackend::DeclaredTopics => "standIn",
         };
         let mut event = json!({"origin": origin, "skipped": self.skipped.to_string(), "isCut": self.is_cut, "isLast": is_last});
         (event["columns"], event["progress"]) = (self.columns.take(), self.progress.clone().filter(|_| !is_last).into());
         for (name, items) in [("rows", &mut self.rows), ("warnings", &mut self.warnings), ("notices", &mut self.notices)] {
             event[name] = std::mem::take(items).into();
+        }
+        if let Some(csv) = &mut self.csv {
+            event["csv"] = std::mem::take(csv).into();
         }
         event
     }
@@ -128,17 +166,26 @@ impl ResultBuffer {
     }
 }
 
-pub(super) fn cell(text: &str) -> Value {
+fn displayed(value: &Cell) -> Value {
+    match value {
+        Cell::Null => Value::Null,
+        Cell::String(text) | Cell::Number(text) => cell(text),
+        json => cell(&json.to_string()),
+    }
+}
+
+fn cell(text: &str) -> Value {
     let kept = &text[..text.floor_char_boundary(MAX_CELL_BYTES)];
     format!("{}{}", escape::escaped(kept, &['\n']), if kept.len() < text.len() { "…" } else { "" }).into()
 }
 
 /// Converts a SHOW, DESCRIBE or EXPLAIN result into columns and rows.
-fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Value>>) {
+fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
+    let cell = |text: &str| Cell::String(text.to_owned().into());
     let is_told = |(name, _): &(&String, &Value)| !["@type", "statementText", "warnings"].contains(&name.as_str());
     let members: Vec<(&String, &Value)> = entity.as_object().into_iter().flatten().filter(is_told).collect();
     let text = |value: &Value| match value {
-        Value::Null => Value::Null,
+        Value::Null => Cell::Null,
         Value::String(text) => cell(&mask_url_passwords(text)),
         other => cell(&mask_url_passwords(&other.to_string())),
     };
@@ -152,7 +199,7 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Value>>) {
             items.first().and_then(Value::as_object).map_or_else(|| vec![(*name).clone()], |it| it.keys().cloned().collect());
         let is_secret = |item: &Value, column: &str| column == "value" && is_secret_name(str_or_empty(&item["name"]));
         let row = |item: &Value| {
-            columns.iter().map(|column| if is_secret(item, column) { "[hidden]".into() } else { text(&item[column]) }).collect()
+            columns.iter().map(|column| if is_secret(item, column) { cell("[hidden]") } else { text(&item[column]) }).collect()
         };
         let rows = items.iter().map(row).collect();
         return (columns, rows);

@@ -4,20 +4,17 @@ use std::collections::VecDeque;
 
 use hyper::Method;
 use ottla_connect_cli::internal::mask_url_passwords;
-use ottla_sql_topics::{ServerCatalog, is_ad_hoc};
+use ottla_sql_topics::{Cell, ServerCatalog, is_ad_hoc};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::rows::{EVENT_INTERVAL, MAX_ROWS, QueryBackend, ResultBuffer, cell};
+use super::rows::{EVENT_INTERVAL, ResultBuffer};
 use crate::call::{ApiCall, EventStream};
 use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::problem::{Cause, Result};
 use crate::records::secrets::redact;
 use crate::rest::{LineStream, RestClient};
-
-/// The maximum rows per push query event. The first events, with the backlog, may have more.
-const MAX_ROWS_PER_EVENT: usize = 50;
 
 pub(super) fn properties(call: &ApiCall) -> Result<Value> {
     Ok(if call.flag("fromStart")? { json!({"auto.offset.reset": "earliest"}) } else { json!({}) })
@@ -40,14 +37,15 @@ pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
 }
 
 /// Fetches the server's catalog, which determines where a query runs.
-pub(super) async fn fetch_catalog(rest: &RestClient) -> Result<ServerCatalog> {
+pub(super) async fn fetch_catalog(call: &ApiCall) -> Result<ServerCatalog> {
+    let rest = call.clients().sql().await?;
     let request = json!({"ksql": ServerCatalog::STATEMENTS});
     let (info, described) = tokio::try_join!(rest.get("/info"), rest.ask(Method::POST, "/ksql", &request))?;
     Ok(ServerCatalog::new(&info, &described))
 }
 
-pub(super) async fn send_description(rest: &RestClient, text: &str, events: &EventStream) -> Result<()> {
-    let (mut entity, mut answer) = (describe(rest, text).await?, ResultBuffer::new(QueryBackend::Server));
+pub(super) async fn send_description(rest: &RestClient, text: &str, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
+    let mut entity = describe(rest, text).await?;
     // Redact, because ksqlDB's query descriptions include the session's settings.
     redact(&mut entity, "");
     answer.add_entity(&entity);
@@ -60,16 +58,17 @@ pub(super) async fn start_query(call: &ApiCall, rest: &RestClient, text: &str) -
 }
 
 /// Parses a result row, preserving the exact digits of numbers.
-fn parse_row(line: &[u8]) -> Vec<Value> {
+fn parse_row(line: &[u8]) -> Vec<Cell> {
     let text = |raw: &RawValue| match raw.get() {
-        "null" => Value::Null,
-        json => cell(serde_json::from_str::<String>(json).as_deref().unwrap_or(json)),
+        "null" => Cell::Null,
+        json if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) => Cell::Number(json.to_owned().into()),
+        json => Cell::String(serde_json::from_str::<String>(json).unwrap_or_else(|_| json.to_owned()).into()),
     };
     serde_json::from_slice::<Vec<&RawValue>>(line).unwrap_or_default().into_iter().map(text).collect()
 }
 
-pub(super) async fn send_rows(mut lines: LineStream, text: &str, events: &EventStream) -> Result<()> {
-    let (mut answer, has_end) = (ResultBuffer::new(QueryBackend::Server), is_ad_hoc(text));
+pub(super) async fn send_rows(mut lines: LineStream, text: &str, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
+    let has_end = is_ad_hoc(text);
     let (mut newest, mut has_changes, mut ticks) = (VecDeque::new(), false, interval(EVENT_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -85,7 +84,7 @@ pub(super) async fn send_rows(mut lines: LineStream, text: &str, events: &EventS
                 answer.add(|| parse_row(line));
             } else if line.starts_with(b"[") {
                 newest.push_back(line.to_vec());
-                if newest.len() > MAX_ROWS.saturating_sub(answer.row_count()).max(MAX_ROWS_PER_EVENT) {
+                if newest.len() > answer.push_capacity() {
                     newest.pop_front();
                     answer.skipped += 1;
                 }
@@ -93,14 +92,13 @@ pub(super) async fn send_rows(mut lines: LineStream, text: &str, events: &EventS
                 failure = failure.or(object["message"].as_str().map(|message| Cause::Failed.because(message)));
                 if let Some(names) = object["columnNames"].as_array() {
                     let types = array_or_empty(&object["columnTypes"]);
-                    answer.columns =
-                        names.iter().zip(types).map(|(name, kind)| json!({"name": cell(str_or_empty(name)), "type": kind})).collect();
+                    answer.set_columns(names.iter().map(str_or_empty).zip(types.iter().map(str_or_empty)).collect());
                 }
             }
         }
         let is_last = (arrived == Some(None) || answer.is_cut) && failure.is_none();
         if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_changes)) {
-            newest.drain(..).for_each(|line| answer.add_push_row(parse_row(&line)));
+            newest.drain(..).for_each(|line| answer.add_push_row(&parse_row(&line)));
             answer.send(events, is_last).await?;
         }
         if is_last || failure.is_some() {

@@ -1,9 +1,9 @@
 //! Splits a SQL script into statements and classifies them.
 
 use ottla_sql_language::ast::{Identifier, Properties, Statement};
-use ottla_sql_language::standard::parse_query;
+use ottla_sql_language::standard::is_query;
 use ottla_sql_language::{Grammar, SqlError, StatementText, parse_statement, quoted, split};
-use ottla_sql_topics::{AnyType, Topics, is_ad_hoc, sources_in, with_quoted_topics, without_links};
+use ottla_sql_topics::{AnyType, Topics, is_ad_hoc, is_standard, parse_standard, sources_in, with_quoted_topics, without_links};
 use ottla_wire::common::escape;
 
 use crate::fields::invalid_field;
@@ -95,6 +95,10 @@ pub(super) struct ScriptStatement {
 }
 
 impl ScriptStatement {
+    pub(super) fn is_endless(&self) -> bool {
+        self.does == Effect::Select && !is_ad_hoc(&self.text)
+    }
+
     pub(super) fn is_declaration(&self) -> bool {
         matches!(parse_statement(&self.text, &AnyType), Ok(Statement::CreateSource(_) | Statement::CreateType { .. }))
     }
@@ -123,18 +127,17 @@ pub(super) fn split_script(script: &str) -> Result<Vec<ScriptStatement>> {
 }
 
 fn statement_effect(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
-    let error = match piece.parse(&AnyType, Grammar::Server) {
-        Ok(statement) => return classify(&statement),
-        Err(_) if is_ad_hoc(piece.text) => match parse_query(&pad_to_position(piece.text, &script[..piece.place.start as usize]), &AnyType)
-        {
-            Ok(_) => return Ok(Effect::Select),
-            Err(error) => error,
-        },
-        // Accept `DESCRIBE` of a topic name with dots or hyphens, although it is not valid SQL.
-        Err(_) if described_topic(piece.text).is_some() => return Ok(Effect::Describe),
-        Err(error) => error,
-    };
-    Err(to_problem(&error, script))
+    let reads = if is_query(piece.text) { Effect::Select } else { Effect::Describe };
+    if is_standard(piece.text) {
+        let text = pad_to_position(piece.text, &script[..piece.place.start as usize]);
+        return parse_standard(&text, &AnyType).map(|_| reads).map_err(|error| to_problem(&error, script));
+    }
+    match piece.parse(&AnyType, Grammar::Server) {
+        Ok(statement) => classify(&statement),
+        // Accept topic names with dots or hyphens, which ksqlDB's grammar lacks.
+        Err(_) if sources_in(piece.text).is_some() => Ok(reads),
+        Err(error) => Err(to_problem(&error, script)),
+    }
 }
 
 /// Extracts the name from a `DESCRIBE`, with the text that the name's position is relative to.

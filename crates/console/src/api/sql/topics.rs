@@ -12,19 +12,21 @@ use std::time::Duration;
 use ottla_client::Admin;
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::{Column, LogicalSchema, Namespace, SqlError, SqlType};
-use ottla_sql_topics::{Cell, Confinement, DiskLimitExceeded, Progress, Request, Sink, Topics, cell_of};
+use ottla_sql_topics::{Confinement, DiskLimitExceeded, Progress, Request, Sink, Topics, cell_of, standard_function_help};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::rows::{EVENT_INTERVAL, MAX_ROWS, QueryBackend, ResultBuffer, cell};
+use super::rows::{EVENT_INTERVAL, QueryBackend, ResultBuffer};
 use super::statements::{ScriptStatement, described_topic, to_problem};
 use crate::call::{ApiCall, EventStream};
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result};
 
 const MAX_MEMORY_BYTES: usize = 128 << 20;
+/// Push queries take no query slot. The larger limit on live views applies to them.
+const MAX_PUSH_MEMORY_BYTES: usize = 32 << 20;
 const MAX_WRITTEN_BYTES: u64 = 2 << 30;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
 const LIMIT_HINT: &str = "choose fewer records with WHERE, or run the query with 'ottla sql'";
@@ -43,12 +45,13 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) async fn connect(call: &'a ApiCall) -> Result<Reader<'a>> {
+    pub(super) async fn connect(call: &'a ApiCall, is_endless: bool) -> Result<Reader<'a>> {
         let consumer = call.clients().consumer().await?;
         let registry = call.clients().registry().ok().map(|it| HttpRegistry::on_runtime(it.clone(), Handle::current()));
         let registry = registry.map(|it| Arc::new(it) as Arc<dyn SchemaRegistry>);
-        let confinement = Confinement { protects_secrets: true, max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: true };
-        let topics = Topics::with_confinement(Admin::new(consumer.cluster().clone()), consumer, registry, MAX_MEMORY_BYTES, confinement);
+        let confinement = Confinement { protects_secrets: true, max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: !is_endless };
+        let max_bytes = if is_endless { MAX_PUSH_MEMORY_BYTES } else { MAX_MEMORY_BYTES };
+        let topics = Topics::with_confinement(Admin::new(consumer.cluster().clone()), consumer, registry, max_bytes, confinement);
         Ok(Reader { call, topics: Some(topics.map_err(|error| to_problem(&error, ""))?), turn: None })
     }
 
@@ -78,7 +81,10 @@ impl<'a> Reader<'a> {
 
     /// Runs a query or DESCRIBE and streams the result. Dropping the future cancels it.
     pub(super) async fn send(mut self, query: &ScriptStatement, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
-        self.turn = Some(self.acquire_permit(&mut answer, events).await?);
+        let has_end = !query.is_endless();
+        if has_end {
+            self.turn = Some(self.acquire_permit(&mut answer, events).await?);
+        }
         let answer = RefCell::new(answer);
         let outcome = {
             let (mut work, mut deadline, mut ticks) =
@@ -87,7 +93,7 @@ impl<'a> Reader<'a> {
             loop {
                 tokio::select! {
                     biased;
-                    () = &mut deadline => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(LIMIT_HINT)),
+                    () = &mut deadline, if has_end => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(LIMIT_HINT)),
                     outcome = &mut work => break outcome,
                     // Skip the event if the browser is slow, because waiting would delay the limit
                     // checks.
@@ -140,9 +146,20 @@ impl<'a> Reader<'a> {
             described.hint.iter().for_each(|hint| answer.notice(hint));
             return Ok(());
         }
-        // One extra row detects truncation.
-        let request = Request { text: &query.in_place(script), properties: &BTreeMap::new(), row_limit: Some(MAX_ROWS as u64 + 1) };
-        let mut sink = BrowserSink { answer, types: Vec::new() };
+        if let Some((name, description)) = standard_function_help(&query.text) {
+            answer.borrow_mut().add_entity(&json!({"name": &*name, "description": description}));
+            return Ok(());
+        }
+        // By default a topic is read from its beginning, and a server's stream from its end.
+        let is_default_start = self.call.value("fromStart").is_null() && answer.borrow().origin == QueryBackend::Topics;
+        let request = Request {
+            text: query.in_place(script),
+            // One extra row detects truncation.
+            row_limit: (!query.is_endless()).then(|| answer.borrow().max_rows() as u64 + 1),
+            starts_at_end: !self.call.flag("fromStart")? && !is_default_start,
+            ..Request::default()
+        };
+        let mut sink = BrowserSink { answer, types: Vec::new(), is_endless: query.is_endless() };
         self.topics().answer(request, &mut sink).await.map(drop).map_err(|error| query_problem(error, script))
     }
 }
@@ -173,7 +190,8 @@ fn column_json(column: &Column) -> Value {
 fn query_problem(error: anyhow::Error, script: &str) -> Problem {
     let message = error.to_string();
     // Strip the hint about `--max-memory`, because the console has no such flag.
-    let needs_memory = message.split_once(" Raise --max-memory").map(|(cause, _)| cause);
+    let needs_memory =
+        message.split_once(" Raise --max-memory").or_else(|| message.split_once("; narrow it with WHERE")).map(|(cause, _)| cause);
     match (needs_memory.or(error.is::<DiskLimitExceeded>().then_some(message.as_str())), error.downcast_ref::<SqlError>()) {
         (Some(cause), _) => Cause::Limit.because(cause).advise(LIMIT_HINT),
         (None, Some(refusal)) => to_problem(refusal, script),
@@ -184,23 +202,22 @@ fn query_problem(error: anyhow::Error, script: &str) -> Problem {
 struct BrowserSink<'a> {
     answer: &'a RefCell<ResultBuffer>,
     types: Vec<SqlType>,
+    is_endless: bool,
 }
 
 impl Sink for BrowserSink<'_> {
     fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()> {
         self.types = schema.columns.iter().map(|column| column.sql_type.clone()).collect();
-        let columns = schema.columns.iter().map(|column| json!({"name": cell(&column.name), "type": column.sql_type.base_name()}));
-        self.answer.borrow_mut().columns = columns.collect();
+        self.answer.borrow_mut().set_columns(schema.columns.iter().map(|column| (&*column.name, column.sql_type.base_name())).collect());
         Ok(())
     }
 
     fn row(&mut self, values: &[ottla_sql_language::Value], _: bool) -> anyhow::Result<()> {
-        let shown = |(value, sql_type)| match &cell_of(value, sql_type) {
-            Cell::Null => Value::Null,
-            Cell::String(text) | Cell::Number(text) => cell(text),
-            json => cell(&json.to_string()),
-        };
-        self.answer.borrow_mut().add(|| values.iter().zip(&self.types).map(shown).collect());
+        let cells = || values.iter().zip(&self.types).map(|(value, sql_type)| cell_of(value, sql_type)).collect::<Vec<_>>();
+        match self.is_endless {
+            true => self.answer.borrow_mut().add_push_row(&cells()),
+            false => self.answer.borrow_mut().add(cells),
+        }
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use ottla_sql::Source;
 use ottla_sql_functions::{function, functions};
 use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::{Namespace, SqlError, SqlResult, SqlType};
+use ottla_sql_topics::standard_function_help;
 use serde_json::{Value, json};
 
 pub(super) fn schema(sql_type: &SqlType) -> Value {
@@ -61,15 +62,13 @@ pub(super) fn function_names() -> Value {
     json!({"@type": "function_names", "functions": names})
 }
 
-pub(super) fn function_description(name: &Identifier) -> SqlResult<Value> {
+pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlResult<Value> {
+    if let Some((name, description)) = standard_function_help(statement) {
+        let kind = function(&name).map_or_else(|| "AD HOC".to_owned(), |found| format!("{:?}", found.kind).to_uppercase());
+        return Ok(json!({"@type": "describe_function", "name": &*name, "description": description, "type": kind, "functions": []}));
+    }
     let Some(found) = function(&name.name) else {
-        if !ottla_sql_standard::function_names().iter().any(|known| **known == *name.name) {
-            return Err(SqlError::new(format!("Can't find any functions with the name '{}'", name.name)).at(name.place));
-        }
-        let description = "Only a query without EMIT has it. See the manual's page \"Functions in ad-hoc queries\".";
-        return Ok(
-            json!({"@type": "describe_function", "name": &*name.name, "description": description, "type": "AD HOC", "functions": []}),
-        );
+        return Err(SqlError::new(format!("Can't find any functions with the name '{}'", name.name)).at(name.place));
     };
     let variants = found.variants().into_iter().map(|variant| {
         let arguments =

@@ -11,11 +11,10 @@ use ottla_client::cluster::AutoCreate;
 use ottla_sql::{Engine, Properties, Source, check_property, session_property};
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::ast::{Identifier, Listing, Statement};
-use ottla_sql_language::lexer::is_reserved;
-use ottla_sql_language::standard::is_query;
-use ottla_sql_language::{Span, SqlError, SqlResult, quoted, quoted_if_needed};
+use ottla_sql_language::lexer::{is_reserved, tokens};
+use ottla_sql_language::{Name, Span, SqlError, SqlResult, quoted, quoted_if_needed};
 use ottla_sql_server::SUBSTITUTION_KEY;
-use ottla_sql_topics::{FIXED_CONFIG, Request, Topics, consumer_config, source_words};
+use ottla_sql_topics::{FIXED_CONFIG, Request, Topics, consumer_config, has_query, source_words};
 use serde_json::{Value, json};
 
 use super::listings;
@@ -28,6 +27,11 @@ const MAX_MEMORY_MB: u32 = 1024;
 
 pub(crate) struct DirectBackend {
     pub(crate) topics: Topics,
+    /// Whether the sources and the session's properties are a server's.
+    pub(crate) has_server_sources: bool,
+    pub(crate) starts_at_end: bool,
+    /// The declared sources and types that no later statement has named.
+    unused: Vec<Name>,
     servers: String,
     _notices: ottla_cli::lost_brokers::NoticeGuard,
 }
@@ -47,7 +51,14 @@ impl DirectBackend {
             (connect_with_retry(session, &config).await?, connect_with_retry(session, &reader).await?);
         let _notices = session.report_lost_brokers(admin.cluster());
         let topics = Topics::new(admin, consumer, registry, (megabytes as usize).saturating_mul(1 << 20))?;
-        Ok(DirectBackend { topics, servers: describe_servers(&config), _notices })
+        Ok(DirectBackend {
+            topics,
+            has_server_sources: false,
+            starts_at_end: false,
+            unused: Vec::new(),
+            servers: describe_servers(&config),
+            _notices,
+        })
     }
 
     fn engine(&self) -> &Engine {
@@ -63,6 +74,17 @@ impl DirectBackend {
         match FIXED_CONFIG.iter().find(|(fixed, only)| session_property(name) == Some(*fixed) && !value.trim().eq_ignore_ascii_case(only)) {
             Some((fixed, only)) => Err(SqlError::new(format!("Without a server, {fixed} is always {only}. WHERE can choose the records."))),
             None => Ok(()),
+        }
+    }
+
+    /// Warns at the end of a session about declarations that had no effect.
+    pub(crate) fn warn_of_unused_declarations(&self, session: &mut Session) {
+        if !self.unused.is_empty() {
+            session.warn(format_args!(
+                "the declaration of {} was not stored or used: without a SQL server it lasts only for this session; \
+                 give a server's URL to store it",
+                self.unused.join(", ")
+            ));
         }
     }
 
@@ -88,9 +110,14 @@ impl DirectBackend {
     /// Runs a statement. Returns false if unreadable records were skipped.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, text: &str, properties: &Properties) -> anyhow::Result<bool> {
         // Properties from `--config-file` have not been validated yet.
-        properties.iter().try_for_each(|(name, value)| DirectBackend::check_property(name, value))?;
-        if is_query(text) {
-            return self.topics.answer(Request { text, properties, row_limit: screen.row_limit }, &mut Printer::new(screen)).await;
+        if !self.has_server_sources {
+            properties.iter().try_for_each(|(name, value)| DirectBackend::check_property(name, value))?;
+        }
+        self.unused.retain(|name| !tokens(text).any(|token| token.unquoted().eq_ignore_ascii_case(name)));
+        if has_query(text) {
+            let (row_limit, keeps_case, starts_at_end) = (screen.row_limit, screen.keeps_case, self.starts_at_end);
+            let request = Request { text: text.to_owned(), properties: properties.clone(), row_limit, keeps_case, starts_at_end };
+            return self.topics.answer(request, &mut Printer::new(screen)).await;
         }
         let statement = self.engine().parse(text)?;
         let entity = match &statement {
@@ -98,7 +125,13 @@ impl DirectBackend {
             | Statement::CreateType { .. }
             | Statement::DropType { .. }
             | Statement::DropSource { delete_topic: false, .. } => {
-                return self.topics.declare(&statement, text, properties).await.map(|()| true);
+                self.topics.declare(&statement, text, properties).await?;
+                match &statement {
+                    Statement::CreateSource(create) => self.unused.push(create.name.name.clone()),
+                    Statement::CreateType { name, .. } => self.unused.push(name.name.clone()),
+                    _ => {}
+                }
+                return Ok(true);
             }
             Statement::List(Listing::Topics { all, .. }) => {
                 let mut listed = Vec::new();
@@ -117,7 +150,7 @@ impl DirectBackend {
                 json!({"@type": "type_list", "types": types})
             }
             Statement::List(Listing::Functions) => listings::function_names(),
-            Statement::DescribeFunction(name) => listings::function_description(name)?,
+            Statement::DescribeFunction(name) => listings::function_description(name, text)?,
             Statement::Describe { name, .. } => {
                 let described = self.topics.describe(name, text).await?;
                 described.hint.iter().try_for_each(|hint| screen.notice(hint))?;

@@ -89,7 +89,7 @@ struct Binder<'a> {
 pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Result<BoundQuery, PlanError> {
     let mut binder = Binder {
         tables,
-        context: Context { settings, now_ms: jiff::Timestamp::now().as_millisecond() },
+        context: Context { settings, now_ms: jiff::Timestamp::now().as_millisecond(), is_continuous: query.emit.is_some() },
         scalar_names: functions::names().into_iter().collect(),
         types: Vec::new(),
         subqueries: Vec::new(),

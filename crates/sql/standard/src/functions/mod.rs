@@ -26,6 +26,8 @@ pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
     /// The query's start time.
     pub(crate) now_ms: i64,
+    /// Whether the query has EMIT CHANGES, so that the current time advances.
+    pub(crate) is_continuous: bool,
 }
 
 fn definitions() -> impl Iterator<Item = &'static Definition> {

@@ -10,7 +10,7 @@ use super::binding::Param::{Any, Integer, Number, Span, Text, Timestamp};
 use super::binding::{Call, CompiledArg, Definition};
 use super::{calendar, fallback, time_formats};
 use crate::expression::Expr;
-use crate::function::Outcome;
+use crate::function::{Function, Outcome};
 use crate::operators::constants::{constant_text, literal, parse_if_numeric};
 use crate::operators::decimals::{exact, nearest_integer};
 use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
@@ -48,13 +48,21 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     }),
 ];
 
+fn current_time(call: &Call) -> Expr {
+    if !call.context.is_continuous {
+        return literal(Value::Timestamp(call.context.now_ms));
+    }
+    let clock = Function::new("NOW", |_| Ok(Value::Timestamp(jiff::Timestamp::now().as_millisecond())));
+    Expr::call(clock.volatile(), Type::Timestamp, Vec::new())
+}
+
 fn now(call: Call, ty: &Type) -> SqlResult<Expr> {
-    cast_to(literal(Value::Timestamp(call.takes(&[])?.context.now_ms)), ty)
+    cast_to(current_time(&call.takes(&[])?), ty)
 }
 
 fn default_to_now(mut call: Call) -> Call {
     if call.arguments.is_empty() {
-        call.arguments.push(literal(Value::Timestamp(call.context.now_ms)));
+        call.arguments.push(current_time(&call));
     }
     call
 }

@@ -58,7 +58,7 @@ impl Binder {
     }
 
     fn call(&mut self, name: &str, syntax: &[ast::Expr], mut arguments: Vec<Expr>) -> SqlResult<Expr> {
-        let context = Context { settings: &Settings::default(), now_ms: NOW_MS };
+        let context = Context { settings: &Settings::default(), now_ms: NOW_MS, is_continuous: false };
         match (name, syntax.first().map(|first| &first.kind)) {
             ("COL" | "ISO", _) => {
                 let (id, value) = (ColumnId(self.columns), self.frame.evaluate(&arguments[0]).unwrap());

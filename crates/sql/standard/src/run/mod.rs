@@ -10,23 +10,23 @@ mod memoize;
 mod reading;
 mod scalars;
 mod statements;
+mod streaming;
 
 use std::collections::HashMap;
 
 use self::database::Database;
 use self::reading::Reader;
 use self::statements::SqliteGenerator;
+pub(crate) use self::streaming::Pipeline;
 use crate::limits::Limits;
-use crate::plan::{Op, QueryPlan};
+use crate::plan::QueryPlan;
 use crate::tables::Host;
 
 pub(crate) fn run(program: &QueryPlan, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
-    let mut reader = Reader::new(host, limits);
-    if let Op::Read(read) = &program.root.op
-        && read.is_sorted_by_keys(&program.order)
-    {
-        return reader.stream(read, &program.shown);
+    if let Some(pipeline) = Pipeline::new(program) {
+        return pipeline.run(host, limits);
     }
+    let reader = Reader::new(host, limits);
     let database = Database::open(limits)?;
     let mut writer =
         SqliteGenerator { program, database: &database, reader, shared: HashMap::new(), subqueries: HashMap::new(), mentions: 0, names: 0 };

@@ -43,7 +43,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Calls `take` for each matching record until it returns false. Returns the count read.
-    fn each(&mut self, read: &Read, take: &mut dyn FnMut(&mut Frame, &mut dyn Host) -> anyhow::Result<bool>) -> anyhow::Result<i64> {
+    pub(super) fn each(
+        &mut self,
+        read: &Read,
+        take: &mut dyn FnMut(&mut Frame, &mut dyn Host) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<i64> {
         let (mut frame, mut row, mut counts) = (Frame::default(), Row::new(), vec![0_u64; read.steps.len()]);
         let (reported, mut sequence) = (std::mem::take(&mut self.reported), 0);
         let mut wants_more = !read.steps.iter().any(|step| matches!(step, Step::Limit { take: Some(0), .. }));
@@ -65,10 +69,6 @@ impl<'a> Reader<'a> {
             sequence += 1;
         }
         Ok(sequence)
-    }
-
-    pub(super) fn stream(&mut self, read: &Read, shown: &[Expr]) -> anyhow::Result<()> {
-        self.each(read, &mut |frame, host| emit(shown, frame, host)).map(drop)
     }
 
     pub(super) fn store_all(&mut self, read: &Read, store: Store<'_>) -> anyhow::Result<()> {

@@ -1,0 +1,59 @@
+//! Continues the scan of a standard query past the end of its topic, for `EMIT CHANGES`.
+
+use std::time::Instant;
+
+use ottla_sql_language::lexer::tokens;
+use ottla_sql_language::standard::Query;
+use ottla_sql_standard::plan;
+
+use crate::cluster::{OffsetRanges, PARTITION_CHECK_INTERVAL};
+use crate::reading::MergeReader;
+use crate::run::QueryContext;
+use crate::table::Table;
+
+pub(crate) const NOT_STREAMING: &str = "This query needs the end of its input, for example to sort or for a subquery. Remove EMIT CHANGES.";
+
+pub(crate) struct Tail<'a> {
+    run: &'a QueryContext<'a>,
+    /// The query without its outermost LIMIT, which the output enforces.
+    query: &'a Query,
+    /// Whether the plan counts rows, which a new plan would count again.
+    counts_rows: bool,
+    /// The followed partitions. `None` until the existing records are read.
+    partitions: Option<OffsetRanges>,
+    checked: Instant,
+}
+
+impl<'a> Tail<'a> {
+    pub(crate) fn new(run: &'a QueryContext<'a>, query: &'a Query, has_limit: bool) -> Tail<'a> {
+        let limits = tokens(&run.request.text).filter(|token| token.is("LIMIT") || token.is("FETCH") || token.is("OFFSET")).count();
+        Tail { run, query, counts_rows: limits > usize::from(has_limit), partitions: None, checked: Instant::now() }
+    }
+
+    /// Waits briefly for new records. Call it whenever `reading` has none left.
+    pub(crate) fn poll(&mut self, reading: &mut MergeReader<'_>, table: &Table) -> anyhow::Result<()> {
+        let known = self.partitions.as_ref().map(OffsetRanges::len);
+        let partitions = self.partitions.get_or_insert_with(|| table.snapshot.spans.clone());
+        if known.is_some() && self.checked.elapsed() > PARTITION_CHECK_INTERVAL {
+            self.run.worker.wait(self.run.cluster().assign_new_partitions(partitions))?;
+            self.checked = Instant::now();
+        }
+        if known != Some(partitions.len()) {
+            reading.seek_to_ends(partitions)?;
+        }
+        reading.poll_new_records()
+    }
+
+    /// Lets the next attempt start at the current record, for which `table` was widened. Returns
+    /// false if the query cannot continue with those columns.
+    pub(crate) fn prepare_resume(&self, reading: &MergeReader<'_>, table: &mut Table) -> bool {
+        let can_resume = !self.counts_rows && plan(self.query, &[table.layout().to_engine_table()], &self.run.settings.functions).is_ok();
+        if can_resume {
+            for (partition, start) in reading.next_offsets() {
+                let span = table.snapshot.spans.entry(partition).or_insert(0..0);
+                *span = start..span.end.max(start);
+            }
+        }
+        can_resume
+    }
+}
