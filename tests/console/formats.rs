@@ -45,6 +45,27 @@ fn each_format_is_written_shown_and_searched() {
 }
 
 #[test]
+fn a_search_matches_the_displayed_text_and_the_meaning_of_json() {
+    let (_serve, browser) = start();
+    let spaced = r#"{"status": "paid", "city": "Z\u00fcrich \ud83d\ude00", "note": "say \"a\/b\"", "n": [1, 2]}"#;
+    let values = [json!(spaced), json!(r#"{"status":"paid","note":"x,y","bad":"\ud83d"}"#), json!("a:b\nc"), json!({"base64": "AP8Q"})];
+    let lines = values.map(|value| json!({"offset": 0, "key": r#"{"id": 1}"#, "value": value}).to_string());
+    browser.change("records/import", json!({"topic": "typed", "lines": lines.join("\n")}));
+    let hits = |filter: Value| browser.records("typed", json!({"filter": filter})).len();
+    for record in browser.records("typed", json!({})) {
+        assert_eq!([hits(json!({"text": record["value"]["text"]})), hits(json!({"key": record["key"]["text"]}))], [1, 4], "{record}");
+    }
+    for (count, texts) in [
+        (2, &[r#""status":"paid""#, r#""status": "paid""#, r#"{  "status" : "pa"#][..]),
+        (1, &["Zürich 😀", "zürich", r"Z\u00fc", r#"say "a/b""#, "[ 1,2 ]", "ff10"]),
+        (0, &["x, y", "a: b", "pa id", "ZÜRICH"]),
+    ] {
+        texts.iter().for_each(|text| assert_eq!(hits(json!({"text": text})), count, "{text}"));
+    }
+    assert_eq!(hits(json!({"regex": r#""city":"Z.rich"#})), 1);
+}
+
+#[test]
 fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
     let (_serve, browser) = start();
     browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));

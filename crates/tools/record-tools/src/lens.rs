@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 use ottla_client::consumer::ConsumerRecord;
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoder, Registry, SchemaId};
-use regex::bytes::{Regex, RegexBuilder};
 
 use crate::console_consumer::decoding::{ErrorPolicy, RecordDecoder};
 use crate::console_consumer::deserializer::Deserializer;
 use crate::console_consumer::key::KeySearch;
 use crate::query::Query;
+use crate::readable::{self, Layout};
 use crate::schema_options::PARTS;
+use crate::text_search::TextSearch;
 use crate::to_print::{DataFormat, PrintableRecord};
 
 /// The backoff after a schema registry failure, so that not every record waits for it.
@@ -21,8 +22,8 @@ const REGISTRY_RETRY_BACKOFF: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Search {
     typed: String,
-    /// The regex for a text search. `None` for a `--where` condition or a key search.
-    pattern: Option<Regex>,
+    /// `None` for a `--where` condition or a key search.
+    pattern: Option<TextSearch>,
     /// For a key search, the deserializer that maps the search string to key bytes.
     key: Option<Deserializer>,
 }
@@ -30,13 +31,13 @@ pub struct Search {
 impl Search {
     /// Searches keys, values and headers for `text`, ignoring case unless it has uppercase.
     pub fn from_text(text: &str) -> Result<Search, String> {
-        let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(!text.contains(char::is_uppercase)).build();
+        let pattern = TextSearch::from_text(text);
         Ok(Search { typed: text.to_owned(), pattern: Some(pattern.map_err(|_| "the search text is too long")?), key: None })
     }
 
     /// Finds a regular expression in a key, a value or a header, in linear time.
     pub fn from_regex(text: &str) -> Result<Search, String> {
-        let pattern = RegexBuilder::new(text).size_limit(1 << 20).build();
+        let pattern = TextSearch::from_regex(text);
         let pattern = pattern.map_err(|error| error.to_string().lines().last().unwrap_or_default().replace("error: ", ""))?;
         Ok(Search { typed: text.to_owned(), pattern: Some(pattern), key: None })
     }
@@ -113,8 +114,9 @@ pub struct RecordInspector {
     parts: DecodedParts,
     /// The time and error of the last schema registry failure.
     outage: Option<(Instant, String)>,
-    pattern: Option<Regex>,
-    key: Option<KeySearch>,
+    pattern: Option<TextSearch>,
+    /// The key to find, parsed and as typed.
+    key: Option<(KeySearch, String)>,
     query: Option<Query>,
     failure: Option<String>,
 }
@@ -150,7 +152,7 @@ impl RecordInspector {
             },
             outage: None,
             pattern: search.and_then(|search| search.pattern.clone()),
-            key: search.and_then(|search| KeySearch::new(&search.typed, Some(search.key?)).ok()),
+            key: search.and_then(|search| Some((KeySearch::new(&search.typed, Some(search.key?)).ok()?, search.typed.clone()))),
             query: condition.map(|search| Query::compile_condition(&search.typed).expect("it has compiled before")),
             failure: None,
         }
@@ -205,12 +207,14 @@ impl RecordInspector {
     /// Returns whether the record matches. Always false after a [`RecordInspector::failure`].
     pub fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
         let (stored, record) = (record, self.parts.view(record));
-        if let Some(key) = &mut self.key {
-            return key.matches(&stored.into(), &record);
+        if let Some((key, typed)) = &mut self.key {
+            return key.matches(&stored.into(), &record) || record.key.is_some_and(|key| readable::render(key, Layout::OneLine) == *typed);
         }
         if let Some(pattern) = &self.pattern {
             let headers = record.headers.iter().flat_map(|header| [Some(&header.key[..]), header.value.as_deref()]);
-            return [record.value, record.key].into_iter().chain(headers).flatten().any(|bytes| pattern.is_match(bytes));
+            let parts = [record.key, record.value].into_iter().zip(self.parts.deserializers.map(|it| it == Some(Deserializer::Hex)));
+            let mut all = parts.chain(headers.map(|bytes| (bytes, false)));
+            return all.any(|(bytes, is_hex)| bytes.is_some_and(|bytes| pattern.is_match(bytes, is_hex)));
         }
         let Some(query) = &mut self.query else { return true };
         self.failure.is_none()

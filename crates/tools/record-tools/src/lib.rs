@@ -28,4 +28,5 @@ pub mod record_json;
 pub mod remote_options;
 mod schema_options;
 mod template;
+mod text_search;
 pub mod to_print;

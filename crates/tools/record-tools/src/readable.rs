@@ -1,7 +1,7 @@
 //! Pretty-prints a key, value or header as JSON, text or hex, in tokens that can be coloured.
 //!
 //! Invariant: only [`TokenKind::Break`] and [`TokenKind::Tab`] pieces contain terminal control characters. In
-//! JSON, only the whitespace between tokens changes.
+//! JSON, only the whitespace between tokens and unnecessary escapes such as `\u00fc` change.
 
 use ottla_wire::common::escape;
 
@@ -67,6 +67,13 @@ pub fn render_tokens(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(TokenKin
     }
 }
 
+/// Renders `bytes` without colours.
+pub fn render(bytes: &[u8], layout: Layout) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    render_tokens(bytes, layout, &mut |_, token| text.push_str(token));
+    text
+}
+
 /// Returns the bytes as text if they are UTF-8 without unusual control characters. Checking UTF-8
 /// alone is not enough, since a small serialized integer is valid UTF-8.
 pub fn as_text(bytes: &[u8]) -> Option<&str> {
@@ -125,11 +132,20 @@ fn render_json(text: &str, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)
                 each(TokenKind::Plain, token);
             }
             b':' => each(TokenKind::Plain, if has_lines(depth) { ": " } else { ":" }),
-            b'"' => render_text(token, if tokens.peek() == Some(b':') { TokenKind::Name } else { TokenKind::String }, layout, each),
+            b'"' => {
+                let kind = if tokens.peek() == Some(b':') { TokenKind::Name } else { TokenKind::String };
+                render_text(with_fewest_escapes(token).as_deref().unwrap_or(token), kind, layout, each);
+            }
             b't' | b'f' | b'n' => each(TokenKind::Literal, token),
             _ => each(TokenKind::Number, token),
         }
     }
+}
+
+/// Rewrites a JSON string. Returns `None` if it has no escapes, or has an unpaired surrogate.
+fn with_fewest_escapes(string: &str) -> Option<String> {
+    let text: String = string.contains('\\').then(|| serde_json::from_str(string))?.ok()?;
+    serde_json::to_string(&text).ok()
 }
 
 fn new_line(depth: usize, each: &mut dyn FnMut(TokenKind, &str)) {
