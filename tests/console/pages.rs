@@ -219,3 +219,20 @@ fn a_running_connector_whose_server_is_down_is_not_healthy() {
     let check = overview["checks"].as_array().and_then(|checks| checks.last()).expect("a check");
     assert_eq!((&check["status"], &check["findings"][0]["links"][0]["name"]), (&json!("warning"), &json!("hook")), "{check}");
 }
+
+#[test]
+fn a_mirror_that_has_lost_its_source_falls_behind() {
+    let serve = Process::serve(&["--ephemeral", "--with", "connect,ui", "--override", "ui.allow.connectors=true"]);
+    let (source, browser) = (Process::serve(&["--ephemeral"]), Browser::open(&serve, None));
+    source.tool(&["produce", "t", "--create", "--generate", "users", "--count", "1"]);
+    let changes = json!({
+        "connector.class": "MirrorSourceConnector", "source.cluster.alias": "edge", "topics": "t",
+        "source.cluster.bootstrap.servers": source.broker(), "target.cluster.bootstrap.servers": serve.broker(),
+        "key.converter": "ByteArrayConverter", "value.converter": "ByteArrayConverter", "header.converter": "ByteArrayConverter",
+    });
+    browser.change("connector/configure", json!({"connector": "mirror", "changes": changes, "isNew": true}));
+    let progress = |name: &str| browser.ask("connectors", json!({}))["rows"][0]["tasks"][0]["progress"][name].as_i64();
+    let before = eventually("the record is copied", || progress("recordAgeMs").and(progress("behindMs")));
+    drop(source);
+    eventually("the delay grows", || progress("behindMs").filter(|now| *now > before + 3000));
+}

@@ -22,6 +22,11 @@ pub trait Gauges: Any + Send + Sync {
     fn stall(&self) -> Option<&'static str> {
         None
     }
+
+    /// Returns how far the task is behind its source now, if it can tell without new records.
+    fn staleness_ms(&self) -> Option<i64> {
+        None
+    }
 }
 
 /// Where the worker keeps the gauges of one connector or task.

@@ -211,7 +211,7 @@ fn progress_table(connectors: &[Connector]) -> Table {
     for it in connectors {
         for task in it.tasks().iter().map(|task| task["id"].to_string()) {
             let number = |name: &str| it.progress[&task][name].as_i64();
-            let behind = || number("milliseconds_behind_source").map(|ms| format!("{ms} ms"));
+            let behind = || number("staleness_ms").or_else(|| number("milliseconds_behind_source")).map(|ms| format!("{ms} ms"));
             let lag = or_dash(&number("lag").map(|lag| lag.to_string()).or_else(behind));
             let [record, commit] = ["last_record_timestamp", "last_commit_timestamp"].map(|name| or_dash(&number(name).map(local_text)));
             table.row(Vec::from([it.name().to_owned(), task, lag, record, commit].map(TableCell::from)));

@@ -1,6 +1,9 @@
 //! A task's counters since it was assigned to this worker. They survive automatic restarts.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use ottla_connect_api::internal::GaugeSlot;
 
 use super::progress::Progress;
 
@@ -20,6 +23,7 @@ pub enum Count {
 pub struct Counts {
     sums: [AtomicU64; 6],
     pub progress: Progress,
+    pub gauges: Arc<GaugeSlot>,
 }
 
 impl Counts {

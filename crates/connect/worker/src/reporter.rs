@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_connect_api::ConnectError;
-use ottla_connect_api::internal::GaugeSlot;
 use ottla_connect_core::config::Redactor;
 use ottla_connect_core::storage::LastError;
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -73,7 +72,6 @@ impl State {
 pub(super) struct Reporter {
     pub(super) subject: JobId,
     pub(super) counts: Arc<Counts>,
-    pub(super) gauges: Arc<GaugeSlot>,
     listener: Arc<dyn StatusListener>,
     like_kafka: bool,
     /// Stored because a plugin may call from a thread outside the runtime.
@@ -83,15 +81,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn new(subject: JobId, listener: Arc<dyn StatusListener>, like_kafka: bool) -> Arc<Reporter> {
-        Arc::new(Reporter {
-            subject,
-            counts: Arc::default(),
-            gauges: Arc::default(),
-            listener,
-            like_kafka,
-            runtime: Handle::current(),
-            state: Mutex::default(),
-        })
+        Arc::new(Reporter { subject, counts: Arc::default(), listener, like_kafka, runtime: Handle::current(), state: Mutex::default() })
     }
 
     pub(super) fn set_redactor(&self, redactor: Redactor) {

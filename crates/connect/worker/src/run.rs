@@ -99,7 +99,7 @@ impl JobContext {
         let (subject, reporter) = (&self.reporter.subject, self.reporter.clone());
         let task = if let JobId::Task(id) = subject { Some(id.task) } else { None };
         let context =
-            Context::new(subject.connector(), task, move |message| reporter.warn(message)).with_gauges(self.reporter.gauges.clone());
+            Context::new(subject.connector(), task, move |message| reporter.warn(message)).with_gauges(self.reporter.counts.gauges.clone());
         let mut context = context.with_ledger(self.ledger.clone()).with_snapshots(self.ledger.clone());
         context.exactly_once = is_source && config.worker.exactly_once();
         context.admin = config.clients().properties(ClientKind::Admin, &self.client_id("adminclient"))?;

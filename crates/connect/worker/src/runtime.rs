@@ -96,7 +96,10 @@ impl Worker {
 
     pub fn gauges(&self) -> Vec<(String, Arc<dyn Gauges>)> {
         let running = self.running.lock();
-        running.iter().filter_map(|(subject, it)| Some((subject.connector().to_owned(), Arc::clone(it.reporter.gauges.get()?)))).collect()
+        running
+            .iter()
+            .filter_map(|(subject, it)| Some((subject.connector().to_owned(), Arc::clone(it.reporter.counts.gauges.get()?))))
+            .collect()
     }
 
     /// Starts a connector unless it is already running. Outcomes are reported to the listener.

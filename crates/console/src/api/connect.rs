@@ -32,6 +32,8 @@ use crate::work::now_ms;
 /// The timeout for fetching lag. If it expires, connector states are shown without lag.
 const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 const DEAD_LETTER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a task error counts as recent: twice the default maximum retry backoff.
+const RECENT_ERROR_MS: i64 = 120_000;
 const CLASS: &str = "connector.class";
 
 /// URL-encodes a name. Rejects `.` and `..`, which a proxy would treat as relative paths.
@@ -72,11 +74,24 @@ fn last_error(part: &Value) -> Option<Value> {
     Some(json!({"message": mask_url_passwords(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}))
 }
 
+/// Returns whether a connector may be stuck without having failed: retrying, or `UNASSIGNED`.
+pub(super) fn is_degraded(status: &Value) -> bool {
+    let parts = array_or_empty(&status["tasks"]).iter().chain([&status["connector"]]);
+    match state_of(status) {
+        "UNASSIGNED" => true,
+        "RUNNING" => parts.filter_map(|it| it["last_error"]["timestamp"].as_i64()).any(|time| time > now_ms() - RECENT_ERROR_MS),
+        _ => false,
+    }
+}
+
 /// Extracts a task's counters from `GET /progress`, which only ottla's workers have.
 fn task_progress(numbers: &Value) -> Value {
     let age = numbers["last_record_timestamp"].as_i64().map(|time| now_ms().saturating_sub(time).max(0));
+    let (staleness, last_delay) = (numbers["staleness_ms"].as_i64(), numbers["milliseconds_behind_source"].as_i64());
+    // Without staleness, the delay dates from when the task read its last record.
+    let measured = age.zip(last_delay).filter(|_| staleness.is_none()).map(|(age, delay)| age.saturating_sub(delay));
     json!({
-        "lag": long_as_string(numbers["lag"].as_i64()), "behindMs": numbers["milliseconds_behind_source"].as_i64(), "recordAgeMs": age,
+        "lag": long_as_string(numbers["lag"].as_i64()), "behindMs": staleness.or(last_delay), "behindAgeMs": measured, "recordAgeMs": age,
         "commitTimeMs": numbers["last_commit_timestamp"].as_i64(), "heldPartitions": numbers["held_partitions"].as_u64().unwrap_or(0),
     })
 }
@@ -95,7 +110,7 @@ async fn connector_row(call: &ApiCall, info: &Value, status: &Value, progress: &
         "trace": trace(&status["connector"]), "tasks": array_or_empty(&status["tasks"]).iter().map(task).collect::<Value>(),
         "lag": long_as_string(group.and_then(Group::lag)), "lagSeconds": group.and_then(|group| group.seconds.last()), "delayMs": delay,
         "deadLetterTopic": dead_letter_topic(info).ok(), "lastError": last_error(&status["connector"]),
-        "ledgerEntries": ledger_entries(status).len(), "isJar": status["connector"]["runtime"] == "java",
+        "ledgerEntries": ledger_entries(status).len(), "isJar": status["connector"]["runtime"] == "java", "isDegraded": is_degraded(status),
     })
 }
 

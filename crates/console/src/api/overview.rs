@@ -8,20 +8,18 @@ use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use super::connect::is_degraded;
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::plan::pluralize;
 use crate::problem::{Result, to_sentence};
 use crate::snapshot::{Group, Snapshot, Topic};
-use crate::work::now_ms;
 
 const MAX_LINKS: usize = 10;
 const MAX_SEARCH_RESULTS: usize = 30;
 const TOP_LIST_LEN: usize = 5;
 /// The timeout for service requests, so that a slow service cannot delay cached results.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a task error counts as recent: twice the default maximum retry backoff.
-const RECENT_ERROR_MS: i64 = 120_000;
 /// The health statuses from best to worst, as in `ottla health`.
 const STATUSES: [&str; 5] = ["n/a", "ok", "warning", "unknown", "problem"];
 
@@ -127,16 +125,6 @@ fn add_warning(check: &mut Value, warning: Option<Value>) {
     check["findings"] = array_or_empty(&check["findings"]).iter().cloned().chain([warning]).collect();
     if check["status"] != "problem" {
         check["status"] = "warning".into();
-    }
-}
-
-/// Returns whether a connector may be stuck without having failed: retrying, or `UNASSIGNED`.
-fn is_degraded(status: &Value) -> bool {
-    let parts = array_or_empty(&status["tasks"]).iter().chain([&status["connector"]]);
-    match state_of(status) {
-        "UNASSIGNED" => true,
-        "RUNNING" => parts.filter_map(|it| it["last_error"]["timestamp"].as_i64()).any(|time| time > now_ms() - RECENT_ERROR_MS),
-        _ => false,
     }
 }
 

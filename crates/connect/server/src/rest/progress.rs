@@ -52,6 +52,7 @@ fn local_progress(herder: &Herder) -> Tasks {
         let numbers = json!({
             "lag": standing.lag(), "milliseconds_behind_source": standing.behind_source_ms, "held_partitions": standing.held_partitions,
             "last_record_timestamp": standing.last_record_ms, "last_commit_timestamp": standing.last_commit_ms,
+            "staleness_ms": counts.gauges.get().and_then(|gauges| gauges.staleness_ms()),
         });
         all.entry(id.connector).or_default().insert(id.task.to_string(), numbers);
     }

@@ -210,6 +210,10 @@ impl Gauges for Progress {
         }
     }
 
+    fn staleness_ms(&self) -> Option<i64> {
+        self.lanes().iter().map(|lane| lane.staleness_ms(Instant::now()) as i64).max()
+    }
+
     fn stall(&self) -> Option<&'static str> {
         let has_stalled = self.lanes().iter().any(|lane| lane.moved_at.elapsed() >= STALL_THRESHOLD);
         has_stalled.then_some("for two minutes a lagging partition has made no progress, or the source was unreachable")
