@@ -1,6 +1,7 @@
 //! End-to-end tests of the web console's API.
 
 mod ad_hoc;
+mod advice;
 mod clusters;
 mod examples;
 mod fixture;

@@ -77,27 +77,16 @@ impl ApiCall {
 
     /// Returns the start of a Kafka CLI command with this cluster's connection flags.
     pub(crate) fn tool(&self, name: &str) -> String {
-        format!("{name}{}", self.connection())
+        format!("{name}{}", self.clients().cli_flags())
     }
 
     /// Returns a short-form CLI command, such as `topics create`, with the connection flags.
     pub(crate) fn short(&self, command: &str, operands: &[&str], flags: &str) -> String {
-        let (words, connection) = (operands.iter().map(|it| shell_word(it)).collect::<Vec<_>>().join(" "), self.connection());
+        let (words, connection) = (operands.iter().map(|it| shell_word(it)).collect::<Vec<_>>().join(" "), self.clients().cli_flags());
         if operands.iter().any(|operand| operand.starts_with('-')) {
             return format!("ottla {command}{flags}{connection} -- {words}");
         }
         format!("ottla {command} {words}{flags}{connection}")
-    }
-
-    /// Returns this cluster's connection flags, with a leading space.
-    fn connection(&self) -> String {
-        let Clients { settings, login, .. } = self.clients();
-        if let Some(profile) = settings.profile.as_ref().filter(|_| login.is_none()) {
-            return format!(" --profile {}", shell_word(profile));
-        }
-        let is_secured = login.is_some() || settings.client.contains_key("security.protocol");
-        let file = if is_secured { " --command-config client.properties" } else { "" };
-        format!(" --bootstrap-server {}{file}", shell_word(settings.bootstrap_servers()))
     }
 }
 

@@ -15,6 +15,7 @@ use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
 use ottla_service::cluster_users::{LOGIN_CACHE_TTL, mechanisms, with_user_credentials};
 use ottla_sql_topics::consumer_config;
 use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::escape::shell_word;
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use crate::problem::{Cause, Problem, Result};
@@ -83,6 +84,17 @@ impl Clients {
             is_revoked: Arc::default(),
             properties,
             login,
+        }
+    }
+
+    /// Returns the flags that connect a command to this cluster, with a leading space.
+    pub(crate) fn cli_flags(&self) -> String {
+        let Settings { profile, given_flags, .. } = &*self.settings;
+        let servers = shell_word(self.settings.bootstrap_servers());
+        match (&self.login, profile) {
+            (Some(_), _) => format!(" --bootstrap-server {servers} --command-config client.properties"),
+            (None, Some(profile)) => format!(" --profile {}{given_flags}", shell_word(profile)),
+            (None, None) => format!(" --bootstrap-server {servers}{given_flags}"),
         }
     }
 

@@ -62,6 +62,7 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
         origins: keys.list("origins").unwrap_or_default().iter().map(|url| settings::origin_of(url)).collect::<anyhow::Result<_>>()?,
         call_timeout: CALL_TIMEOUT,
         profile: None,
+        given_flags: String::new(),
         guard: None,
         service_guard: None,
         asks_first: false,

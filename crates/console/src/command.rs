@@ -203,6 +203,7 @@ fn read_settings(session: &mut Session, options: &Options, words: Vec<String>) -
         origins: options.values("origin").into_iter().map(settings::origin_of).collect::<anyhow::Result<_>>()?,
         call_timeout: session.wait_limit().unwrap_or(CALL_TIMEOUT),
         profile: Some(name).filter(|name| !name.is_empty()),
+        given_flags: ottla_tools::internal::repeat_flags(options, &["command-config", "connect-to"]),
         service_guard: Some(service_guard(session, words)),
         asks_first: entry.ask_first,
         is_read_only: options.has("read-only") || entry.read_only,

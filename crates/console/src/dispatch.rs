@@ -197,6 +197,7 @@ impl Dispatcher {
             "cluster": if is_in || has_choice { settings.name() } else { "" },
             "clusters": self.clusters.iter().filter(|_| has_choice).map(|it| it.settings.name()).collect::<Value>(),
             "bootstrap": told(settings.bootstrap_servers()),
+            "cliFlags": visitor.map(|visitor| visitor.sampler.clients.cli_flags()),
             "version": told(env!("CARGO_PKG_VERSION")),
             "isReadOnly": is_in && settings.is_read_only,
             "allowsConnectors": is_in && settings.allows_connectors && !settings.is_read_only,

@@ -70,6 +70,8 @@ pub(crate) struct Settings {
     pub(crate) client: Properties,
     pub(crate) call_timeout: Duration,
     pub(crate) profile: Option<String>,
+    /// The console's `--command-config` and `--connect-to` flags, for the commands that it shows.
+    pub(crate) given_flags: String,
     pub(crate) guard: Option<ChangeGuard>,
     pub(crate) service_guard: Option<ServiceGuard>,
     /// Whether the user must type the profile name to confirm each change.

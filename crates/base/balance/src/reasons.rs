@@ -122,7 +122,7 @@ impl Cause {
             Cause::TooManyDown => (
                 "tooManyDown",
                 "over a third of the brokers are down",
-                "check the network and start them; 'ottla cluster decommission' removes those that are gone for good",
+                "check the network and start them; decommission those that are gone for good",
             ),
             Cause::Down(_) => ("brokerDown", "broker # is down", "start it, or run 'ottla cluster decommission --id #'"),
             Cause::Silent(_) => ("brokerSilent", "broker # does not describe its disks", "'ottla health' says more"),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
 use ottla_client::{ErrorCode, TopicPartition};
-use ottla_tools::internal::{balancer_status, check_moves, predict_election};
+use ottla_tools::internal::{balancer_status, check_moves, complete_advice, predict_election};
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::MAX_ROWS;
 use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
-use crate::problem::{Cause, Problem, Result, require_all_ok};
+use crate::problem::{Cause, Problem, Result, require_all_ok, to_sentence};
 
 fn quorum_json(info: &QuorumInfo) -> Value {
     let leader = info.voters.iter().find(|voter| voter.replica_id == info.leader_id);
@@ -27,6 +27,16 @@ fn quorum_json(info: &QuorumInfo) -> Value {
     let nodes: Value =
         info.voters.iter().map(|it| node(it, "follower")).chain(info.observers.iter().map(|it| node(it, "observer"))).collect();
     json!({"leader": info.leader_id, "epoch": info.leader_epoch, "highWatermark": long_as_string(info.high_watermark), "nodes": nodes})
+}
+
+/// Completes the commands that the balancer's status and each of its problems suggest.
+fn complete_balancer_advice(status: &mut Value, connection: &str) {
+    if let Some((advice, commands)) = status["advice"].as_str().map(|advice| complete_advice(advice, connection)) {
+        (status["advice"], status["commands"]) = (to_sentence(&advice).into(), commands.into());
+    }
+    for problem in status.get_mut("unmended").and_then(Value::as_array_mut).into_iter().flatten() {
+        complete_balancer_advice(problem, connection);
+    }
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
@@ -49,6 +59,9 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         moves = answers.3.map_err(|error| note(error, "moves")).ok();
         // Both requests need the same permission, so report only one failure.
         balancer = moves.as_ref().and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
+    }
+    if let Some(status) = &mut balancer {
+        complete_balancer_advice(status, &call.clients().cli_flags());
     }
     // Per-broker partition counts: leaders, replicas and non-preferred leaders.
     let mut counts: BTreeMap<i32, [usize; 3]> = view.snapshot.brokers.iter().map(|id| (*id, [0; 3])).collect();

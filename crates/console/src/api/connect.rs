@@ -386,7 +386,11 @@ async fn open_dead_letter_queue(call: &ApiCall, rest: &RestClient) -> Result<Que
 }
 
 async fn with_timeout<T>(work: impl Future<Output = anyhow::Result<T>>) -> Result<T> {
-    let late = |_| Cause::Limit.because("the dead letters take more than a minute to read").advise("use 'ottla connect dead-letters'");
+    let late = |_| {
+        Cause::Limit
+            .because("the dead letters take more than a minute to read")
+            .advise("use the command line; see 'ottla connect dead-letters --help'")
+    };
     Ok(timeout(DEAD_LETTER_TIMEOUT, work).await.map_err(late)??)
 }
 

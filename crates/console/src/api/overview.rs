@@ -52,7 +52,8 @@ fn from_health_check(check: &Value) -> Value {
         let (message, advice) = (to_sentence(str_or_empty(&it["message"])), to_sentence(str_or_empty(&it["advice"])));
         let lists_topics = ["topicNotTiered", "secretTopicNotBackedUp", "topicBackupPending"].contains(&str_or_empty(&it["kind"]));
         let subject = if lists_topics { "topics" } else { str_or_empty(&check["name"]) };
-        json!({"severity": it["severity"], "message": message, "advice": advice, "links": links(subject, array_or_empty(&it["items"]))})
+        let links = links(subject, array_or_empty(&it["items"]));
+        json!({"severity": it["severity"], "message": message, "advice": advice, "commands": it["commands"], "links": links})
     };
     let mut shown = check.clone();
     shown["findings"] = array_or_empty(&check["findings"]).iter().filter(|it| it["severity"] != "ok").map(finding).collect();

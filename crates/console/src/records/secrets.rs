@@ -50,5 +50,5 @@ pub(crate) fn copy_denied(record: &ConsumerRecord) -> Problem {
     let place = format!("offset {} of partition {}", record.offset, record.partition);
     Cause::Denied
         .because(format!("the record at {place} may have passwords, so the console does not copy it"))
-        .advise("use 'ottla copy', or kafka-console-consumer --output json")
+        .advise("use the command line; see 'ottla copy --help'")
 }

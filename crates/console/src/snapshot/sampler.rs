@@ -173,7 +173,9 @@ impl Sampler {
 
     async fn check_health(&self) {
         let began = Instant::now();
-        let found: Result<Value> = async { Ok(ottla_tools::internal::health(&self.clients.config(ClientKind::Admin, &[])?).await?) }.await;
+        let found: Result<Value> =
+            async { Ok(ottla_tools::internal::health(&self.clients.config(ClientKind::Admin, &[])?, &self.clients.cli_flags()).await?) }
+                .await;
         // Back off after an authorization failure, because the brokers log each one.
         let pause =
             if found.as_ref().is_ok_and(ottla_tools::internal::health_was_denied) { MAX_REFRESH_DELAY } else { next_refresh_delay(began) };

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::rc::Rc;
 
+pub use crate::health::advice::{complete_advice, repeat_flags};
 pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff};
 use ottla_admin_tools::acls::explain;
 use ottla_admin_tools::group_tools::partitions::check_partitions;
@@ -53,9 +54,9 @@ impl StderrCapture {
     }
 }
 
-/// Returns what `ottla health --output json` prints.
-pub async fn health(config: &ClientConfig) -> anyhow::Result<Value> {
-    crate::health::check_once(config).await
+/// Returns what `ottla health --output json` prints, if it is run with the `connection` flags.
+pub async fn health(config: &ClientConfig, connection: &str) -> anyhow::Result<Value> {
+    crate::health::check_once(config, connection).await
 }
 
 /// Returns whether a [`health`] report contains an authorization failure.

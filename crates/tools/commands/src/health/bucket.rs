@@ -23,7 +23,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     }
     let advice = "restart each with the other brokers' settings for tiered storage, or move those replicas away";
     check.list(Status::Problem, "tieredPartitionRefused", refusing, "refusing tiered partitions", advice);
-    let advice = "their consumers wait; bring the store or the object back, or give its records up with 'kafka-delete-records'";
+    let advice = "their consumers wait; bring the store or the object back, or delete its records; see 'ottla delete-records --help'";
     with_cause(&mut check, facts, |it| it.unreadable.as_ref(), Status::Problem, ["remoteReadFailing", "unreadable", advice]);
     let advice = "the disks keep what is not uploaded, and may fill; the broker's log has more";
     for (id, problem) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.problem.as_ref()?))) {

@@ -12,7 +12,7 @@ pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node) && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());
     let checks = if is_unknown {
         let mut check = Check::new("nodes");
-        let advice = "'kafka-metadata-quorum describe --replication' lists the ids";
+        let advice = "'ottla metadata-quorum describe --replication' lists the ids";
         check.fail("unknownNode", format!("the cluster has no node {node}"), advice);
         check.mark_permanent();
         vec![check]

@@ -12,7 +12,7 @@ use ottla_wire::common::topic_name;
 use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Unreachable};
-use super::report::{AffectedItems, Check, Report, Status};
+use super::report::{AffectedItems, Check, Report, SHARE_GROUPS_CHECK, Status};
 
 /// The disk usage threshold for a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;
@@ -27,7 +27,7 @@ const DAY_MS: i64 = 86_400_000;
 /// Kafka's default replication factor for internal topics.
 const INTERNAL_REPLICAS: usize = 3;
 
-const RENEW_HINT: &str = "renew each; 'ottla certificates DIR' renews those that it has made";
+const RENEW_HINT: &str = "renew each; for those that ottla generated, see 'ottla certificates --help'";
 
 pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     let mut checks = vec![
@@ -80,8 +80,10 @@ fn check_nodes(facts: &Snapshot) -> Check {
         "unreachable",
         "start each, or check the network and its advertised.listeners",
     );
-    let advice = "start each, or read its log; if one is gone for good, run 'ottla cluster decommission --id ID'";
-    check.list(Status::Problem, "brokerFenced", fenced, "fenced", advice);
+    if let Some((id, _)) = facts.brokers.iter().find(|(_, broker)| matches!(broker, Broker::Fenced)) {
+        let advice = format!("start each, or read its log; if broker {id} is gone for good, run 'ottla cluster decommission --id {id}'");
+        check.list(Status::Problem, "brokerFenced", fenced, "fenced", &advice);
+    }
     check.skip(facts.unlisted_brokers.as_ref());
     check.summary = format!("{} running, none fenced", pluralize(facts.brokers.len(), "broker"));
     check
@@ -112,7 +114,7 @@ fn check_services(facts: &Snapshot) -> Check {
 /// Returns `None` unless a share group cannot write to its dead letter queue.
 fn check_share_groups(facts: &Snapshot) -> Option<Check> {
     let blocked: BTreeMap<&String, &String> = facts.damage.values().flat_map(|it| &it.blocked_groups).collect();
-    let (mut check, mut groups) = (Check::new("share groups"), AffectedItems::new("group"));
+    let (mut check, mut groups) = (Check::new(SHARE_GROUPS_CHECK), AffectedItems::new("group"));
     blocked.keys().for_each(|group| groups.add(format_args!("{group}")));
     let (group, reason) = blocked.first_key_value()?;
     let advice = format!("repair each queue, or its group stops consuming; for {}, {reason}", excerpt(group));
@@ -258,7 +260,7 @@ fn check_disks(facts: &Snapshot) -> Check {
             check.warn("damageFound", format!("broker {id} has met damage within a day ({counts}): {latest}"), advice);
         }
     }
-    let advice = "add space, lower retention or move replicas; 'kafka-log-dirs --describe' shows what takes the space";
+    let advice = "add space, lower retention or move replicas; 'ottla log-dirs --describe' shows what takes the space";
     check.list(Status::Problem, "diskFull", full, "full", advice);
     check.list(Status::Warning, "diskNearlyFull", nearly_full, "nearly full", advice);
     check.skip(missing_broker_gap(facts).as_ref());
@@ -333,7 +335,7 @@ fn check_transactions(facts: &Snapshot) -> Check {
     for partition in &facts.hanging {
         hanging.add(format_args!("{partition}"));
     }
-    let advice = "read_committed consumers are stuck there; run 'kafka-transactions find-hanging', then 'abort'";
+    let advice = "read_committed consumers are stuck there; list them with 'ottla transactions find-hanging', and abort each";
     check.list(Status::Problem, "transactionHanging", hanging, "hanging", advice);
     check.skip(facts.unlisted_topics.as_ref());
     check.skip(facts.unlisted_hanging.as_ref());
@@ -344,7 +346,7 @@ fn check_transactions(facts: &Snapshot) -> Check {
 fn check_internal_topics(facts: &Snapshot) -> Check {
     let mut check = Check::new("internal topics");
     let wanted = facts.brokers.len().min(INTERNAL_REPLICAS);
-    let (mut total, mut few) = (0, AffectedItems::new("topic"));
+    let (mut total, mut few, mut topics) = (0, AffectedItems::new("topic"), String::new());
     for topic in facts
         .topics
         .iter()
@@ -353,9 +355,10 @@ fn check_internal_topics(facts: &Snapshot) -> Check {
         total += 1;
         if let Some(least) = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().filter(|least| *least < wanted) {
             few.add(format_args!("{} ({least})", topic.name));
+            topics += &format!(" --topic {}", topic.name);
         }
     }
-    let advice = format!("add replicas with 'kafka-reassign-partitions --topic NAME --replication-factor {wanted} --execute'");
+    let advice = format!("add replicas with 'ottla reassign-partitions{topics} --replication-factor {wanted} --execute'");
     check.list(Status::Warning, "tooFewReplicas", few, &format!("with fewer than {wanted} replicas"), &advice);
     check.skip(facts.unlisted_topics.as_ref());
     check.summary = match total {

@@ -6,6 +6,7 @@
 //!
 //! Invariant: anything the cluster does not report is shown as not checked, never as healthy.
 
+pub(crate) mod advice;
 mod balance;
 mod bucket;
 mod can_stop;
@@ -105,7 +106,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let report = runtime.block_on(poll_report(session, &config, &question));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
-    let report = report?;
+    let mut report = report?;
+    report.complete_advice(&advice::repeat_flags(&options, &["profile", "bootstrap-server", "command-config", "connect-to"]));
     match print(session, &report) {
         // Other tools exit with 0 on a closed pipe, but here that would mean "healthy".
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
@@ -154,11 +156,12 @@ async fn poll_report(session: &mut Session, config: &ClientConfig, question: &He
 }
 
 /// Checks the cluster once, and returns what `--output json` prints.
-pub(crate) async fn check_once(config: &ClientConfig) -> anyhow::Result<serde_json::Value> {
-    let report = match gather::collect_snapshot(&config.clone().with_call_timeout(REQUEST_TIMEOUT), REQUEST_TIMEOUT, true).await? {
+pub(crate) async fn check_once(config: &ClientConfig, connection: &str) -> anyhow::Result<serde_json::Value> {
+    let mut report = match gather::collect_snapshot(&config.clone().with_call_timeout(REQUEST_TIMEOUT), REQUEST_TIMEOUT, true).await? {
         Ok(facts) => checks::check_cluster(&facts),
         Err(unreachable) => checks::unreachable(&unreachable, None),
     };
+    report.complete_advice(connection);
     Ok(report.to_json())
 }
 

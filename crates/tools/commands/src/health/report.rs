@@ -6,6 +6,7 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use serde_json::{Value, json};
 
+use super::advice::complete_advice;
 use super::facts::DataGap;
 
 const MAX_ITEMS: usize = 100;
@@ -13,6 +14,9 @@ const MAX_ITEMS: usize = 100;
 /// The name of the balance check, whose warnings never count as problems: leaders are skewed after
 /// every restart, which must not block a rolling restart script.
 pub(super) const BALANCE_CHECK: &str = "balance";
+
+/// This check's advice quotes a group name, which must never be offered as a command.
+pub(super) const SHARE_GROUPS_CHECK: &str = "share groups";
 
 /// The status of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +63,16 @@ impl Report {
         }
     }
 
+    /// Adds the `connection` flags to every suggested command.
+    pub(super) fn complete_advice(&mut self, connection: &str) {
+        for check in self.checks.iter_mut().filter(|check| check.name != SHARE_GROUPS_CHECK) {
+            check.summary = complete_advice(&check.summary, connection).0;
+            for finding in &mut check.findings {
+                (finding.advice, finding.commands) = complete_advice(&finding.advice, connection);
+            }
+        }
+    }
+
     /// Returns the kind and message of the first issue that `--wait` is waiting on.
     pub(super) fn obstacle(&self) -> Option<(&'static str, &str)> {
         let problem = self.checks.iter().flat_map(|check| &check.findings).find(|finding| finding.severity == Status::Problem);
@@ -100,6 +114,8 @@ pub(super) struct Finding {
     pub(super) kind: &'static str,
     pub(super) message: String,
     pub(super) advice: String,
+    /// The commands that `advice` quotes.
+    pub(super) commands: Vec<String>,
     pub(super) items: AffectedItems,
     /// Whether the problem would persist with all nodes up and all replicas in sync.
     is_lasting: bool,
@@ -120,38 +136,18 @@ impl Check {
 
     /// Adds a problem that has no list of affected items.
     pub(super) fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
-        self.add(Status::Problem, kind, message, advice);
+        self.findings.push(Finding::new(Status::Problem, kind, message, advice));
     }
 
     pub(super) fn warn(&mut self, kind: &'static str, message: String, advice: &str) {
-        self.add(Status::Warning, kind, message, advice);
-    }
-
-    fn add(&mut self, severity: Status, kind: &'static str, message: String, advice: &str) {
-        self.findings.push(Finding {
-            severity,
-            kind,
-            message,
-            advice: advice.to_owned(),
-            items: AffectedItems::new(""),
-            is_lasting: false,
-            is_advisory: false,
-        });
+        self.findings.push(Finding::new(Status::Warning, kind, message, advice));
     }
 
     /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.
     pub(super) fn list(&mut self, severity: Status, kind: &'static str, items: AffectedItems, state: &str, advice: &str) {
         if items.count > 0 {
             let message = format!("{} {state}: {items}", pluralize(items.count, items.noun));
-            self.findings.push(Finding {
-                severity,
-                kind,
-                message,
-                advice: advice.to_owned(),
-                items,
-                is_lasting: false,
-                is_advisory: false,
-            });
+            self.findings.push(Finding { items, ..Finding::new(severity, kind, message, advice) });
         }
     }
 
@@ -162,7 +158,7 @@ impl Check {
             let more = if count > shown { format!(" and {} more", count - shown) } else { String::new() };
             let message = format!("{} {state}: {}{more}", pluralize(count, "topic"), topics[..shown].join(", "));
             let items = AffectedItems { noun: "topic", count, first: topics };
-            self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items, is_lasting: false, is_advisory: true });
+            self.findings.push(Finding { items, is_advisory: true, ..Finding::new(severity, kind, message, advice) });
         }
     }
 
@@ -189,6 +185,11 @@ impl Check {
 }
 
 impl Finding {
+    fn new(severity: Status, kind: &'static str, message: String, advice: &str) -> Finding {
+        let (advice, items) = (advice.to_owned(), AffectedItems::new(""));
+        Finding { severity, kind, message, advice, commands: Vec::new(), items, is_lasting: false, is_advisory: false }
+    }
+
     fn to_json(&self) -> Value {
         json!({
             "kind": self.kind,
@@ -198,6 +199,7 @@ impl Finding {
             "endsWait": self.is_lasting,
             "count": self.items.count,
             "items": self.items.first,
+            "commands": self.commands,
         })
     }
 }

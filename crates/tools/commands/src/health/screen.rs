@@ -8,6 +8,8 @@ use super::report::{Check, Report, Status};
 const MAX_LINES: usize = 23;
 const NAME_COLUMNS: usize = 17;
 const STATUS_COLUMNS: usize = 9;
+/// Replaces the spaces of a command during wrapping, so that it can be copied from one line.
+const UNBREAKABLE_SPACE: &str = "\0";
 
 struct DetailLevel {
     /// The maximum number of findings and not-checked reasons.
@@ -87,7 +89,11 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room:
     }
     let mut name = check.name;
     for (mut status, text) in texts {
-        let mut parts = wrap_words(&printable(&text), room);
+        let mut text = printable(&text).to_string();
+        for command in check.findings.iter().flat_map(|finding| &finding.commands).filter(|_| detail.lines == UNLIMITED) {
+            text = text.replace(command, &command.replace(' ', UNBREAKABLE_SPACE));
+        }
+        let mut parts = wrap_words(&text, room);
         if parts.len() > detail.lines {
             let rest = parts.split_off(detail.lines - 1).join(" ");
             parts.push(rest);
@@ -95,7 +101,8 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room:
         for part in parts {
             let (label, tone) = status.take().map_or(("", Tone::Normal), |status| (status.name(), tone(status)));
             let label = paint(&format!("{label:<STATUS_COLUMNS$}"), tone, color);
-            lines.push(format!("{name:<NAME_COLUMNS$}{label}{}", cut(&part, room, Elide::End)));
+            let room = if part.contains(UNBREAKABLE_SPACE) { UNLIMITED } else { room };
+            lines.push(format!("{name:<NAME_COLUMNS$}{label}{}", cut(&part.replace(UNBREAKABLE_SPACE, " "), room, Elide::End)));
             name = "";
         }
     }

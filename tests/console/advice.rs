@@ -1,0 +1,58 @@
+//! Runs the commands that `ottla health` and the console suggest.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use ottla_tools::internal::complete_advice;
+use serde_json::{Value, json};
+use test_support::programs::{ottla, output_of};
+use test_support::wait::eventually;
+
+use crate::examples::admin_file;
+use crate::fixture::{Browser, Process};
+
+fn run(command: &str) -> String {
+    output_of(ottla(&[]).args(command.split(' ').skip(1)).arg("--yes"))
+}
+
+#[test]
+fn every_command_in_the_sources_of_advice_runs() {
+    let serve = Process::serve(&["--nodes", "2", "--data", "data"]);
+    serve.tool(&["topics", "--create", "--topic", "t", "--replica-assignment", "1"]);
+    let (crates, mut commands) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("crates"), BTreeSet::new());
+    for folder in ["tools/commands/src/health", "base/balance/src", "server/control-plane/src/balancing"] {
+        for file in std::fs::read_dir(crates.join(folder)).expect("a folder").flatten().filter(|it| it.path().is_file()) {
+            let source = std::fs::read_to_string(file.path()).expect("text");
+            commands.extend(complete_advice(&source, &format!(" --bootstrap-server {}", serve.broker())).1);
+        }
+    }
+    assert!(commands.len() > 15, "{commands:?}");
+    for command in commands {
+        let command = command.replace("{id}", "2").replace('#', "2").replace("{topics}", " --topic t").replace("{wanted}", "2");
+        if command.contains("--continuous") {
+            let running = Process::start(ottla(&[]).args(command.split(' ').skip(1)).arg("--yes"));
+            eventually("it runs", || (running.read("log") + &running.read("out")).contains("watching the cluster").then_some(()));
+        } else {
+            // Decommissioning would wait until the broker is stopped.
+            run(&command.replace("decommission", "decommission --dry-run"));
+        }
+    }
+}
+
+#[test]
+fn advice_reaches_the_secured_cluster_that_was_checked() {
+    let serve = Process::serve(&["--nodes", "2", "--data", "data", "--secure"]);
+    let (broker, file) = (serve.broker(), admin_file(serve.folder.path()).expect("generated"));
+    let to = format!("--bootstrap-server {broker} --command-config {}", file.display());
+    run(&format!("ottla cluster balancer pause {to}"));
+    let suggested = |report: Value| {
+        let balance = report["checks"].as_array()?.iter().find(|check| check["name"] == "balance")?;
+        balance["findings"][0]["commands"][0].as_str().map(str::to_owned)
+    };
+    let console = Process::start(ottla(&["ui", "--port", "0"]).args(to.split(' ')));
+    let browser = Browser::open(&console, None);
+    let command = eventually("the pause is reported", || suggested(browser.ask("overview", json!({}))));
+    assert_eq!(browser.ask("brokers", json!({}))["balancer"]["commands"][0], command);
+    assert!(run(&format!("ottla health --wait 1m {to}")).contains(&format!("'{command}'")), "{command}");
+    assert!(!run(&command).contains("is paused"));
+}
