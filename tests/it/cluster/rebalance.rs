@@ -24,7 +24,7 @@ async fn skew_is_detected_and_rebalanced_despite_an_interruption() {
     let cluster = Cluster::start();
     create(&cluster, "large", "1:2,1:2,1:2");
     fill(&cluster, "large", 3).await;
-    await_output(&cluster, "ottla health --output json", |said| balance_findings(said) == ["leaderSkew", "byteSkew"]);
+    await_output(&cluster, "ottla health --output json", |said| balance_findings(said) == ["leaderSkew", "replicaSkew"]);
     // Set throttles manually, as an operator would, rather than through the tool.
     run_ok(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     run_ok(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");

@@ -1,6 +1,6 @@
 //! The balance check. It uses the rebalance planner, so it reports only skew that moves can fix.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use indicatif::HumanBytes;
@@ -14,6 +14,8 @@ use super::report::{AffectedItems, BALANCE_CHECK, Check, Status};
 const REBALANCE_HINT: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
 const BALANCER_HINT: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";
 const LEADERS_ONLY_HINT: &str = "run 'ottla cluster rebalance --leaders-only', which copies nothing";
+/// A smaller imbalance of bytes is not worth an operator's attention.
+const MIN_SKEW_BYTES: u64 = 100 << 20;
 
 /// Returns `None` for one broker with one directory, which has nothing to balance.
 pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
@@ -118,12 +120,12 @@ fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
 }
 
 fn add_findings(check: &mut Check, plan: &Plan) {
-    let (mut racks, mut full, mut lopsided) = (AffectedItems::new("partition"), BTreeSet::new(), BTreeSet::new());
+    let (mut racks, mut full, mut lopsided) = (AffectedItems::new("partition"), BTreeSet::new(), BTreeMap::<i32, u64>::new());
     for one in &plan.moves {
         match one.reason {
             Reason::Racks => racks.add(format_args!("{}", one.name)),
             Reason::VolumeFull(id) => _ = full.insert(id),
-            Reason::Skew(LoadMetric::Directories) => lopsided.extend(one.copies.iter().map(|it| it.broker)),
+            Reason::Skew(LoadMetric::Directories) => one.copies.iter().for_each(|it| *lopsided.entry(it.broker).or_default() += one.size),
             _ => {}
         }
     }
@@ -137,6 +139,9 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         let ((mean, brokers), mut items) = (plan.skewed(measure), AffectedItems::new("broker"));
         for share in brokers {
             let [load, _] = share.load(measure);
+            if measure == LoadMetric::Bytes && load.abs_diff(mean as u64) < MIN_SKEW_BYTES {
+                continue;
+            }
             items.add(format_args!(
                 "{} ({})",
                 share.broker,
@@ -157,6 +162,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
             if copies_nothing { LEADERS_ONLY_HINT } else { REBALANCE_HINT },
         );
     }
+    let lopsided = lopsided.into_iter().filter(|(_, bytes)| *bytes >= MIN_SKEW_BYTES).map(|(id, _)| id).collect();
     for (kind, brokers, state) in [
         ("volumeSkew", full, "with a volume over 80 % full while others have room"),
         ("directorySkew", lopsided, "with a directory that fills beside an emptier one"),
