@@ -48,7 +48,7 @@ pub(crate) fn example(route: &Route) -> Value {
         "user/set" => json!({"user": "bob", "mechanism": "SCRAM-SHA-256", "password": SECRET}),
         "user/delete" => json!({"user": "ann", "mechanism": "SCRAM-SHA-256"}),
         "quotas/alter" => json!({"entity": {"user": "ann", "client-id": null}, "changes": {"producer_byte_rate": 1000}}),
-        "subject" | "subject/delete" => json!({"subject": "typed-value"}),
+        "subject" | "subject/sample" | "subject/delete" => json!({"subject": "typed-value"}),
         "subject/diff" => json!({"subject": "typed-value", "from": 1, "to": 1}),
         "subject/check" | "subject/register" => {
             record_schema(json!([{"name": "n", "type": "long"}, {"name": "m", "type": "int", "default": 0}]))

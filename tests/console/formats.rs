@@ -66,6 +66,24 @@ fn a_search_matches_the_displayed_text_and_the_meaning_of_json() {
 }
 
 #[test]
+fn protobuf_needs_no_registry() {
+    let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
+    let browser = Browser::open(&serve, None);
+    browser.change("topic/create", json!({"topic": "t", "partitions": 1}));
+    let file = "\u{feff}syntax = 'proto3';\r\nmessage Item { int32 n = 1; } message Order { string id = 1; repeated Item items = 2; }";
+    let (proto, order) = (json!({"text": file, "message": "Order"}), r#"{"id":"hi","items":[{"n":-1},{"n":2}]}"#);
+    let hex = |text: &str| json!({"text": text, "as": "hex"});
+    for value in [json!({"text": order, "as": "protobuf", "proto": proto}), hex("00 00000007 00 0a0161"), hex("ff")] {
+        browser.change("records/produce", json!({"topic": "t", "value": value}));
+    }
+    let request = |proto: Value| json!({"topic": "t", "valueFormat": "protobuf", "valueProto": proto});
+    let shown = |proto| browser.records("t", request(proto)).iter().map(|it| it["value"]["text"].clone()).collect::<Vec<_>>();
+    assert_eq!(shown(Value::Null), [r#"{"1":"hi","2":[{"1":-1},{"1":2}]}"#, r#"{"1":"a"}"#, "0xff"]);
+    assert_eq!(shown(proto), [order, r#"{"id":"a"}"#, "0xff"]);
+    assert!(browser.post("records/scan", &request(json!({"text": file}))).body.contains("one of Item, Order"));
+}
+
+#[test]
 fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
     let (_serve, browser) = start();
     browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));

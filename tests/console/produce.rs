@@ -117,6 +117,29 @@ fn protobuf_groups_and_unknown_fields_cause_warnings() {
 }
 
 #[test]
+fn every_produce_route_writes_the_message_of_the_newest_record() {
+    let (_serve, browser) = start("t", 1);
+    let text = r#"syntax = "proto3"; message Item { int32 price = 1; } message Order { int32 price = 2; Order next = 3; }"#;
+    browser.change("subject/register", json!({"subject": "t-value", "type": "PROTOBUF", "text": text}));
+    let sample = browser.ask("subject/sample", json!({"subject": "t-value", "message": "Order"}))["text"].take();
+    let value = |message: Option<&str>| json!({"text": sample, "as": "schema", "message": message});
+    let produce = |message| json!({"topic": "t", "value": value(message)});
+    assert!(browser.warnings("records/produce", produce(None)).contains("The schema has several"));
+    browser.change("records/produce", produce(Some("Order")));
+    browser.change("records/produce", json!({"topic": "t", "value": null}));
+    assert!(browser.warnings("records/produce", produce(Some("Item"))).contains("newest record uses Order"));
+    assert_eq!(browser.change("records/produce", produce(None))["warnings"], json!([]));
+    browser.change("records/import", json!({"topic": "t", "lines": r#"{"value":{"price":1}}"#}));
+    browser.change("records/resend", json!({"topic": "t", "partition": 0, "offset": 0, "value": value(None)}));
+    assert_eq!(browser.records("t", json!({"format": "hex", "filter": {"text": "0x000000000102021001"}})).len(), 4);
+
+    browser.change("topic/create", json!({"topic": "copy"}));
+    browser.change("records/resend", json!({"topic": "t", "partition": 0, "offset": 0, "to": "copy"}));
+    let types = ["Order", "Item"].map(|message| json!({"subject": "t-value", "message": message}));
+    assert_eq!(browser.ask("topic/subjects", json!({"topic": "copy"}))["valueTypes"], json!(types));
+}
+
+#[test]
 fn a_tombstone_reaches_each_partition_of_its_key_and_keeps_to_its_preview() {
     let (_serve, browser) = start("t", 4);
     produce_keys(&browser, "t", [1, 3].map(|partition| ("k".to_owned(), partition)));
@@ -134,7 +157,10 @@ fn every_produce_route_uses_the_schema_or_warns() {
     let (serve, browser) = start("typed", 1);
     browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));
     browser.change("subject/register", json!({"subject": "else", "type": "AVRO", "text": r#""int""#}));
-    assert_eq!(browser.ask("topic/subjects", json!({"topic": "typed"})), json!({"key": null, "value": "typed-value"}));
+    assert_eq!(
+        browser.ask("topic/subjects", json!({"topic": "typed"}))["valueTypes"],
+        json!([{"subject": "typed-value", "message": null}])
+    );
     browser.change("topic/create", json!({"topic": "plain", "partitions": 1}));
     browser.change("records/import", json!({"topic": "plain", "lines": "{\"value\":{\"n\":3}}\n{\"value\":\"text\"}"}));
     let produce = |text: &str, format: &str| json!({"topic": "typed", "value": {"text": text, "as": format}});
@@ -185,7 +211,7 @@ fn an_edit_changes_only_what_was_edited() {
     let draft = browser.ask("record", place.clone())["draft"].take();
     assert_eq!(
         [&draft["key"], &draft["value"]],
-        [&json!({"text": "0x610d0a62", "as": "hex"}), &json!({"text": r#"{"n":1}"#, "as": "schema"})]
+        [&json!({"text": "0x610d0a62", "as": "hex"}), &json!({"text": "{\n  \"n\": 1\n}", "as": "schema"})]
     );
     let by_schema = |text: &str| json!({"text": text, "as": "schema"});
     for (field, edit) in [

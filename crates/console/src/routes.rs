@@ -55,7 +55,7 @@ impl Route {
         let of_changes = if self.kind() == Kind::Change { "preview confirm pinned" } else { "" };
         let expanded = self.fields.split_whitespace().map(|field| match field {
             "PAGING" => "search sort descending offset limit",
-            "FORMATS" => "format keyFormat valueFormat",
+            "FORMATS" => "format keyFormat valueFormat keyProto valueProto",
             _ => field,
         });
         expanded.chain([of_changes]).flat_map(str::split_whitespace)
@@ -138,6 +138,7 @@ pub static ROUTES: &[Route] = &[
     route!(Change "quotas/alter", access::alter_quotas, "entity changes"),
     route!(Read "subjects", schemas::list, "PAGING"),
     route!(Read "subject", schemas::details, "subject version"),
+    route!(Read "subject/sample", produce::sample, "subject message"),
     route!(Read "subject/diff", schemas::diff, "subject from to"),
     route!(Read "subject/check", schemas::check, "subject type text references"),
     route!(Change "subject/register", schemas::register, "subject type text references"),

@@ -6,8 +6,12 @@ use bytes::Bytes;
 use ottla_cli::exit::Failure;
 use ottla_client::{ProducerRecord, RecordHeader};
 use ottla_record_tools::console_producer::read_all;
+use ottla_record_tools::readable::{self, Layout};
 use ottla_record_tools::record_json::ParsedRecord;
+use ottla_schema::CodecOptions;
+use ottla_serdes::internal::{Encoder, Version};
 use ottla_wire::common::escape::shell_word;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::internal_topics::{self, TopicAction};
@@ -16,10 +20,11 @@ use crate::fields::{Fields, invalid_field};
 use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Problem, Result};
 use crate::records::fetch::{self, TxnOutcome};
-use crate::records::formats::Format;
+use crate::records::formats::{Format, read_proto};
 use crate::records::losses::{self, Comparison};
 use crate::records::order::{merge_by_timestamp, order_spread_keys};
 use crate::records::placement::Placement;
+use crate::records::record_type;
 use crate::records::secrets;
 use crate::records::typed::{self, PartSchema, key_or_value, replace};
 
@@ -28,11 +33,37 @@ const MAX_IMPORTED_RECORDS: usize = 100_000;
 const MAX_QUOTED_BYTES: usize = 4096;
 const JSON_INPUT: &str = " --input json";
 
-/// Returns whether the topic's keys and values have a registered schema.
+/// Returns the subjects and Protobuf messages to offer for the topic's keys and values.
 pub(crate) async fn subjects(call: &ApiCall) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
-    let [key, value] = PartSchema::for_key_and_value(call, &topic.name).await.map(|it| it.latest.map(|latest| latest.map(|_| it.subject)));
-    Ok(json!({"key": key?, "value": value?}))
+    let [key, value] = PartSchema::for_key_and_value(call, &topic.name).await;
+    let (keys, values) = tokio::try_join!(key.choices(), value.choices())?;
+    let [key, value] = [&keys, &values].map(|types| types.first().map(|it| &it["subject"]));
+    Ok(json!({"key": key, "value": value, "keyTypes": keys, "valueTypes": values}))
+}
+
+pub(crate) async fn sample(call: &ApiCall) -> Result<Value> {
+    let registry = call.clients().registry()?;
+    let schema = registry.resolve(registry.version(call.name("subject")?, Version::Latest, false).await?).await?;
+    let failed = |error| Cause::Failed.because(format!("cannot generate a sample: {error}")).advise("type the record instead");
+    Ok(json!({"text": record_type::sample(&schema, call.maybe_name("message")?).map_err(failed)?}))
+}
+
+fn encode_without_registry(field: &str, input: &Value, text: &str) -> Result<Vec<u8>> {
+    if input["as"] == "json" {
+        let json: &RawValue = serde_json::from_str(text).map_err(|error| invalid_field(field, &format!("JSON: {error}")))?;
+        return Ok(readable::render(json.get().as_bytes(), Layout::OneLine).into());
+    }
+    let format = Format::read(input, "as", Format::TEXT)?;
+    if format == Format::PROTOBUF {
+        let (schema, message) = read_proto(&input["proto"])?.ok_or_else(|| invalid_field("proto", "given"))?;
+        let (options, mut bytes) = (CodecOptions { plain_json: true, message: Some(message), ..CodecOptions::default() }, Vec::new());
+        Encoder::new(&*schema, &options)?.encode(text, &mut bytes)?;
+        return Ok(bytes);
+    }
+    let expected =
+        if format == Format::HEX { "pairs of hexadecimal digits".to_owned() } else { format!("of the format {}", format.name()) };
+    format.bytes_of(text).ok_or_else(|| invalid_field(field, &expected))
 }
 
 /// Encodes the request's `key` or `value`. `original` is the record that is being edited.
@@ -43,11 +74,9 @@ async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: O
     }
     let text = input.text("text")?;
     if input["as"] != "schema" {
-        let format = Format::read(input, "as", Format::TEXT)?;
-        let expected =
-            if format == Format::HEX { "pairs of hexadecimal digits".to_owned() } else { format!("of the format {}", format.name()) };
-        return Ok(Some(format.bytes_of(text).ok_or_else(|| invalid_field(field, &expected))?.into()));
+        return Ok(Some(encode_without_registry(field, input, text)?.into()));
     }
+    let mut message = None;
     // Encode an edited record with its original schema version, falling back to the latest.
     if let Some((original, bytes)) = original.and_then(|it| Some((it, key_or_value(it, typed.part)?)))
         && let Some(writer) = typed.writer_for_record(&original.headers, bytes).await?
@@ -57,8 +86,9 @@ async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: O
         if !typed.has_schema() || (encoded.is_ok() && !is_foreign) {
             return encoded;
         }
+        message = writer.message.filter(|_| !is_foreign);
     }
-    typed.writer().await?.encode_typed(typed.part, text).map(Some)
+    typed.writer(message).await?.encode_typed(typed.part, text).map(Some)
 }
 
 /// Parses the `headers` field. A number is an index into the original record's headers.
@@ -153,7 +183,7 @@ async fn plan_produce<'a>(
             .because(format!("topic '{topic}' has no partition {partition}"))
             .advise("let the keys choose the partitions"));
     }
-    let mut warnings = if call.flag("preview")? { typed::warnings(call, &metadata, parts, &records).await } else { Vec::new() };
+    let mut warnings = if call.flag("preview")? { typed::warnings(parts, &records).await } else { Vec::new() };
     warnings.extend(match records.iter().filter(|record| record.value.is_none() && record.key.is_some()).count() {
         0 => None,
         _ if records.len() == 1 => Some("In a compacted topic, a record without a value deletes its key".to_owned()),
@@ -170,6 +200,7 @@ async fn plan_produce<'a>(
     let records = placement.apply(records);
     let command = import.unwrap_or_else(|| cli_command(call, topic, &records));
     let plan = ChangePlan::new(format!("{what} will be written to topic '{topic}'."), command, Box::pin(write(call, topic, records)));
+    let plan = parts.iter().fold(plan, |plan, it| plan.pin_value(it.part.name(), json!({"subject": it.subject, "message": it.message})));
     Ok(plan.warn(warnings).pin_value("partitions", placement.pinned()).pin_topic(topic, keeper))
 }
 
@@ -222,7 +253,7 @@ async fn reencode_for_target(typed: &PartSchema<'_>, record: &ParsedRecord) -> R
     if typed.count_mismatches(std::slice::from_ref(record)).await? == 0 {
         return Ok(None);
     }
-    let (json, writer) = (typed.decoded(record).await, typed.writer().await?);
+    let (json, writer) = (typed.decoded(record).await, typed.writer(None).await?);
     Ok(writer.encode(json.as_deref().unwrap_or(bytes)).ok())
 }
 
@@ -287,7 +318,7 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
         if to_encode.peek().is_none() {
             continue;
         }
-        let (writer, PartSchema { part, subject, .. }) = (typed.writer().await?, typed);
+        let (writer, PartSchema { part, subject, .. }) = (typed.writer(None).await?, typed);
         let (mut comparison, mut rounded) = (Comparison::new(typed), None);
         for (number, record) in to_encode {
             let misfit = |problem: Problem| {
@@ -306,6 +337,7 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
         warnings.extend(rounded);
         warnings.extend(if is_preview { losses::file_schema_warning(typed, call.text("lines")?).await } else { None });
         command += &flag(&format!("{}-subject", part.name()), subject);
+        command.extend(typed.message.as_ref().map(|message| flag(&format!("{}-message", part.name()), message)));
         subjects.push(format!("'{subject}'"));
     }
     if !subjects.is_empty() {

@@ -63,7 +63,8 @@ fn to_jq_condition(field: &Value) -> Result<String> {
 }
 
 fn key_search(text: &str, format: Format) -> std::result::Result<Search, String> {
-    let typed = if matches!(format, Format::AUTO | Format::TEXT) { text.to_owned() } else { text.split_whitespace().collect() };
+    let typed =
+        if matches!(format, Format::AUTO | Format::TEXT | Format::PROTOBUF) { text.to_owned() } else { text.split_whitespace().collect() };
     let search = Search::key(&typed, format.deserializer().unwrap_or(Deserializer::String));
     search.ok_or_else(|| format!("the key does not fit the format {}", format.name()))
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::fetch::TxnOutcome;
 use super::filter::parse_searches;
-use super::formats::{Format, Formats};
+use super::formats::{Format, Formats, read_proto};
 use super::secrets::{copy_denied, hidden};
 use super::{csv, show};
 use crate::call::ApiCall;
@@ -59,11 +59,18 @@ impl Matcher {
         let owner = call.admin().await?.topic_owner(topic).await?;
         let formats = Formats::read(call)?;
         let searches = parse_searches(call.value("filter"), Format::read(call, "keyFormat", Format::AUTO)?)?;
-        let lens =
-            |search| RecordInspector::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
+        let protos = [read_proto(call.value("keyProto"))?, read_proto(call.value("valueProto"))?];
+        let lens = |search| -> Result<RecordInspector> {
+            let mut lens =
+                RecordInspector::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
+            for (at, proto) in protos.iter().enumerate().filter(|(at, _)| formats.parts[*at] == Format::PROTOBUF) {
+                lens.use_protobuf(at, proto.as_ref().map(|(schema, message)| (&**schema, message.as_str())))?;
+            }
+            Ok(lens)
+        };
         Ok(Matcher {
-            lenses: searches.iter().map(|search| lens(Some(search))).collect(),
-            viewer: lens(None),
+            lenses: searches.iter().map(|search| lens(Some(search))).collect::<Result<_>>()?,
+            viewer: lens(None)?,
             formats,
             export: None,
             owner,

@@ -14,6 +14,7 @@ pub(crate) mod losses;
 pub(crate) mod matcher;
 pub(crate) mod order;
 pub(crate) mod placement;
+pub(crate) mod record_type;
 pub(crate) mod scan;
 pub(crate) mod secrets;
 pub(crate) mod show;

@@ -130,9 +130,12 @@ fn editable_text(seen: &PrintableRecord<'_>, at: usize, format: Format) -> Value
     let plain = readable::as_text(bytes).filter(|text| format != Format::HEX && escape::escaped(text, kept) == *text);
     let (text, format) = match (seen.shown[at], plain) {
         _ if bytes.len() > MAX_DETAIL_BYTES => return Value::Null,
-        (DataFormat::Json(Some(_)), _) => (escape::escaped(&String::from_utf8_lossy(bytes), &['\n', '\t']).into_owned(), "schema"),
+        (DataFormat::Json(Some(_)), _) => (readable::render(bytes, if at == 0 { Layout::OneLine } else { Layout::Indented }), "schema"),
         (DataFormat::Json(None), _) => (String::from_utf8_lossy(bytes).replace('"', ""), format.name()),
-        (DataFormat::Bytes, Some(text)) => (text.to_owned(), Format::TEXT.name()),
+        (DataFormat::Bytes, Some(text)) => match readable::render(bytes, Layout::Indented) {
+            indented if at == 1 && format == Format::AUTO && indented != text && !text.contains('\n') => (indented, "json"),
+            _ => (text.to_owned(), Format::TEXT.name()),
+        },
         (DataFormat::Bytes, None) => {
             (TextSpans::from_bytes(bytes, Format::HEX, Layout::OneLine, 2 * MAX_DETAIL_BYTES + 2).text(), Format::HEX.name())
         }
@@ -149,7 +152,11 @@ pub(crate) fn detail(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &Re
         let pieces = bytes.map(|bytes| TextSpans::from_bytes(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES));
         is_cut |= pieces.as_ref().is_some_and(|it| it.is_cut);
         detail[PARTS[at]] = json!(pieces.map(|it| it.pieces).unwrap_or_default());
-        detail["draft"][PARTS[at]] = editable_text(&seen, at, formats.parts[at]);
+        detail["draft"][PARTS[at]] = match formats.parts[at] {
+            // Without the writer's schema, only the bytes are certain to hold the whole message.
+            Format::PROTOBUF => editable_text(&record.into(), at, Format::HEX),
+            format => editable_text(&seen, at, format),
+        };
     }
     detail["draft"]["hasAllHeaders"] = (record.headers.len() <= MAX_HEADERS).into();
     (detail["record"]["headers"], detail["isCut"]) = (headers, is_cut.into());

@@ -6,23 +6,28 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::RecordHeader;
-use ottla_client::metadata::TopicMetadata;
 use ottla_record_tools::record_json::ParsedRecord;
-use ottla_schema::{CodecOptions, SchemaType, limits};
+use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
     DISABLE_RULES_HINT, Decoded, Decoder, Encoder, Framed, IdLocation, NoWriteRules, Part, RegisteredSchema, Registry, SchemaId,
 };
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::fetch::{self, FetchSpec};
+use super::fetch::{self, FetchSpec, TxnOutcome};
+use super::record_type::{RecordType, messages};
 use crate::call::ApiCall;
+use crate::fields::Fields;
 use crate::plan::pluralize;
 use crate::problem::{Cause, Problem, Result, to_sentence};
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The maximum schema lookups per request. Random bytes can look like many different ids.
 const MAX_SCHEMAS: usize = 100;
+/// How many partitions, and how many offsets of each, are searched for the newest record.
+const RECENT_PARTITIONS: usize = 32;
+const RECENT_OFFSETS: i64 = 16;
 
 pub(crate) fn key_or_value(record: &ParsedRecord, part: Part) -> Option<&Bytes> {
     if part == Part::Key { record.key.as_ref() } else { record.value.as_ref() }
@@ -38,16 +43,19 @@ pub(crate) fn replace(record: &mut ParsedRecord, part: Part, bytes: Option<Bytes
 pub(crate) struct Writer {
     encoder: Encoder,
     pub(super) is_protobuf: bool,
+    pub(crate) message: Option<String>,
 }
 
 impl Writer {
-    async fn from_schema(registry: &Registry, subject: &str, schema: RegisteredSchema) -> Result<Writer> {
+    async fn from_schema(registry: &Registry, subject: &str, schema: RegisteredSchema, message: Option<String>) -> Result<Writer> {
         let permit = NoWriteRules::verify(registry, Some(subject), DISABLE_RULES_HINT).await.map_err(to_problem)?;
         let is_protobuf = schema.schema.schema_type == SchemaType::Protobuf;
-        let (schema, options) =
-            (registry.resolve(schema).await?, CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() });
+        let (schema, options) = (
+            registry.resolve(schema).await?,
+            CodecOptions { plain_json: true, validate: true, message: message.clone(), ..CodecOptions::default() },
+        );
         let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(permit, &schema.registered, IdLocation::Prefix);
-        Ok(Writer { encoder: encoder.map_err(to_problem)?, is_protobuf })
+        Ok(Writer { encoder: encoder.map_err(to_problem)?, is_protobuf, message })
     }
 
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Bytes> {
@@ -79,40 +87,126 @@ pub(crate) struct PartSchema<'a> {
     registry: Result<&'a Registry>,
     /// The subject's latest version, if it exists.
     pub(crate) latest: Result<Option<RegisteredSchema>>,
+    /// The Protobuf message to write: the user's choice, or that of the newest record.
+    pub(crate) message: Option<String>,
+    /// The type of the topic's newest key or value, if that has a schema id.
+    newest: Option<RecordType>,
     /// The encoder's warning about an ambiguous schema.
     write_warning: OnceLock<String>,
 }
 
 impl<'a> PartSchema<'a> {
     pub(crate) async fn for_key_and_value(call: &'a ApiCall, topic: &'a str) -> [PartSchema<'a>; 2] {
+        let newest = timeout(REGISTRY_TIMEOUT, newest_record(call, topic)).await.ok().flatten().unwrap_or_default();
         let of = async |part: Part| {
             let (subject, registry) = (format!("{topic}-{}", part.name()), call.clients().registry());
-            let latest = match &registry {
-                Err(_) => Ok(None),
-                Ok(registry) => match timeout(REGISTRY_TIMEOUT, registry.latest(&subject)).await {
-                    Err(_) => Err(Cause::Unreachable
-                        .because("the schema registry has not answered in time")
-                        .advise("check that the registry is running")),
-                    Ok(found) => found.map_err(Problem::from),
-                },
+            let newest_type =
+                key_or_value(&newest, part).filter(|it| has_schema_id(part, &newest.headers, it)).map(|_| RecordType::default());
+            let mut typed = PartSchema {
+                topic,
+                part,
+                subject,
+                registry,
+                latest: Ok(None),
+                message: None,
+                newest: newest_type,
+                write_warning: OnceLock::new(),
             };
-            PartSchema { topic, part, subject, registry, latest, write_warning: OnceLock::new() }
+            let late = |_| {
+                Err(Cause::Unreachable.because("the schema registry has not answered in time").advise("check that the registry is running"))
+            };
+            typed.latest = timeout(REGISTRY_TIMEOUT, typed.choose_schema(call, &newest)).await.unwrap_or_else(late);
+            typed
         };
         tokio::join!(of(Part::Key), of(Part::Value)).into()
+    }
+
+    /// Sets the subject and message, and returns the subject's latest version.
+    async fn choose_schema(&mut self, call: &ApiCall, newest: &ParsedRecord) -> Result<Option<RegisteredSchema>> {
+        let Ok(registry) = self.registry.clone() else { return Ok(None) };
+        let (input, found) = (call.value(self.part.name()), self.type_of(newest).await.unwrap_or_default());
+        let pinned = call.value("pinned").get(self.part.name());
+        let chosen = pinned.unwrap_or(input);
+        let named = chosen.maybe_name("subject")?;
+        self.subject = named.unwrap_or(&self.subject).to_owned();
+        let mut latest = registry.latest(&self.subject).await?;
+        // Imports and copies do not adopt another subject, because a topic such as a dead letter
+        // queue has the records of many.
+        if let (None, None, Some(other)) =
+            (&latest, named, found.subjects.first().filter(|_| input["as"] == "schema" && call.value("offset").is_null()))
+        {
+            (latest, self.subject) = (registry.latest(other).await?, other.clone());
+        }
+        self.message = chosen.maybe_name("message")?.map(str::to_owned);
+        if let (Some(latest), None, None) = (&latest, &self.message, pinned) {
+            let all = messages(registry, latest.clone()).await?;
+            self.message = found.message.clone().filter(|name| all.iter().any(|it| it.1 == *name));
+        }
+        if self.newest.is_some() || !found.subjects.is_empty() {
+            self.newest = Some(found);
+        }
+        Ok(latest)
+    }
+
+    async fn type_of(&self, record: &ParsedRecord) -> Option<RecordType> {
+        let bytes = key_or_value(record, self.part)?;
+        let framed = Framed::read(self.part, &record.headers, bytes)?;
+        let found = RecordType::find(self.registry.clone().ok()?, &self.subject, framed).await.ok()?;
+        // A long can look like a schema id.
+        (has_schema_id(self.part, &record.headers, bytes) || self.decoded(record).await.is_some()).then_some(found)
+    }
+
+    /// Returns the subjects and messages to offer for a new record. The first is the default.
+    pub(crate) async fn choices(&self) -> Result<Vec<Value>> {
+        let Ok(registry) = self.registry.clone() else { return Ok(Vec::new()) };
+        let mut subjects = Vec::from_iter(self.latest.clone()?.map(|_| self.subject.clone()));
+        subjects.extend(self.newest.iter().filter(|it| !it.subjects.contains(&self.subject)).filter_map(|it| it.subjects.first().cloned()));
+        let mut choices = Vec::new();
+        for subject in subjects {
+            let Some(latest) = registry.latest(&subject).await? else { continue };
+            let mut names: Vec<_> = messages(registry, latest).await?.into_iter().map(|(_, name)| Some(name)).collect();
+            names.resize(names.len().max(1), None);
+            let used = names.iter().position(|name| self.newest.as_ref().is_some_and(|it| it.message == *name));
+            names[..=used.unwrap_or(0)].rotate_right(1);
+            choices.extend(names.into_iter().map(|message| json!({"subject": subject, "message": message})));
+        }
+        Ok(choices)
+    }
+
+    /// Warns if a record's type differs from the newest record's, or had to be guessed.
+    async fn type_warning(&self, record: &ParsedRecord) -> Option<String> {
+        let (latest, part) = (self.latest.clone().ok()??, self.part.name());
+        let differs = |own: String, other: &str| format!("The {part} uses {own}, but the topic's newest record uses {other}");
+        let own = self.type_of(record).await.filter(|own| own.subjects.contains(&self.subject))?;
+        match (own.message, &self.newest) {
+            (Some(own), Some(RecordType { message: Some(other), .. })) => {
+                (own != *other).then(|| differs(format!("the message {own}"), other))
+            }
+            (Some(own), _) if self.message.is_none() => {
+                let has_others = messages(self.registry.clone().ok()?, latest).await.ok()?.iter().any(|(path, _)| *path == [1]);
+                has_others
+                    .then(|| format!("The {part} uses the message {own}. The schema has several, and no record shows which the topic uses"))
+            }
+            (_, newest) => {
+                let other = newest.as_ref().filter(|it| !it.subjects.contains(&self.subject))?.subjects.first()?;
+                Some(differs(format!("the subject {}", self.subject), other))
+            }
+        }
     }
 
     pub(crate) fn has_schema(&self) -> bool {
         matches!(self.latest, Ok(Some(_)))
     }
 
-    pub(crate) async fn writer(&self) -> Result<Writer> {
+    /// Returns an encoder for the latest version. `message` overrides the chosen message.
+    pub(crate) async fn writer(&self, message: Option<String>) -> Result<Writer> {
         let missing =
             || Cause::NotFound.because(format!("there is no subject '{}'", self.subject)).advise("register it, or choose a format");
-        self.writer_for_schema(self.latest.clone()?.ok_or_else(missing)?).await
+        self.writer_for_schema(self.latest.clone()?.ok_or_else(missing)?, message.or_else(|| self.message.clone())).await
     }
 
-    async fn writer_for_schema(&self, schema: RegisteredSchema) -> Result<Writer> {
-        let writer = Writer::from_schema(self.registry.clone()?, &self.subject, schema).await?;
+    async fn writer_for_schema(&self, schema: RegisteredSchema, message: Option<String>) -> Result<Writer> {
+        let writer = Writer::from_schema(self.registry.clone()?, &self.subject, schema, message).await?;
         if let Some(warning) = writer.encoder.warning() {
             self.write_warning.get_or_init(|| to_sentence(&warning));
         }
@@ -127,12 +221,7 @@ impl<'a> PartSchema<'a> {
             Err(error) if error.is_not_found() => return Ok(None),
             schema => schema?,
         };
-        if schema.schema.schema_type == SchemaType::Protobuf && framed.message(&mut [0; limits::DEPTH])?.0 != [0] {
-            let problem =
-                Cause::Unsupported.because("the record is not of the first message of its schema, and the console writes no other");
-            return Err(problem.advise("use 'ottla produce' with --value-message"));
-        }
-        self.writer_for_schema(schema).await.map(Some)
+        self.writer_for_schema(schema, RecordType::find(registry, &self.subject, framed).await?.message).await.map(Some)
     }
 
     /// Decodes a key or value to JSON. Returns `None` if it has no usable schema id.
@@ -200,31 +289,43 @@ fn has_schema_id(part: Part, headers: &[RecordHeader], bytes: &[u8]) -> bool {
     Framed::read(part, headers, bytes).is_some_and(|framed| is_in_header || is_likely(framed))
 }
 
-/// Returns one of the newest records, if the user may read them.
-async fn recent_record(call: &ApiCall, topic: &TopicMetadata) -> Option<ParsedRecord> {
+/// Returns the newest record that is not a tombstone, if the user may read it.
+async fn newest_record(call: &ApiCall, topic: &str) -> Option<ParsedRecord> {
     let admin = call.admin().await.ok()?;
-    let (bounds, _) = fetch::bounds(admin, topic, None).await.ok()?;
-    let (partition, bounds) = bounds.into_iter().max_by_key(|(_, it)| it.offsets.end - it.offsets.start)?;
-    // Go back two offsets, because the last offset may be a transaction marker.
-    let offset = Some((bounds.offsets.end - 2).max(bounds.offsets.start)).filter(|_| !bounds.offsets.is_empty())?;
-    let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: false };
-    let (record, _) = fetch::first_record_before(admin.cluster(), &topic.name, wanted, bounds.offsets.end - 1).await.ok()?.0?;
+    let (bounds, _) = fetch::bounds(admin, &*call.topic(topic).await.ok()?, None).await.ok()?;
+    let wanted = bounds.into_iter().filter(|(_, it)| !it.offsets.is_empty()).take(RECENT_PARTITIONS).map(|(partition, it)| FetchSpec {
+        partition,
+        offset: (it.offsets.end - RECENT_OFFSETS).max(it.offsets.start),
+        max_bytes: 256 << 10,
+        is_stable: it.stable == it.offsets.end,
+    });
+    let mut newest = None;
+    for fetched in fetch::fetch(admin.cluster(), topic, &wanted.collect::<Vec<_>>()).await.into_iter().filter_map(|(_, it)| it.ok()) {
+        for batch in fetched.batches().into_iter().filter(|batch| batch.txn_outcome != TxnOutcome::Aborted) {
+            let records = batch.records().map_while(|it| it.ok()).filter(|record| record.value.is_some());
+            newest = records.last().into_iter().chain(newest).max_by_key(|record| (record.timestamp, record.offset));
+        }
+    }
+    let record = newest?;
     Some(ParsedRecord { key: record.key, value: record.value, headers: record.headers, ..ParsedRecord::default() })
 }
 
 /// Returns the warnings about records that the topic's consumers may not be able to read.
-pub(crate) async fn warnings(call: &ApiCall, topic: &TopicMetadata, parts: &[PartSchema<'_>; 2], records: &[ParsedRecord]) -> Vec<String> {
-    let (neighbour, mut warnings) = (timeout(REGISTRY_TIMEOUT, recent_record(call, topic)).await.ok().flatten(), Vec::new());
+pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecord]) -> Vec<String> {
+    let mut warnings = Vec::new();
     for typed @ PartSchema { part, subject, .. } in
         parts.iter().filter(|it| records.iter().any(|record| key_or_value(record, it.part).is_some()))
     {
         warnings.extend(typed.write_warning.get().cloned());
+        if let Some(record) = records.iter().find(|record| key_or_value(record, *part).is_some()) {
+            warnings.extend(typed.type_warning(record).await);
+        }
         let names = |record: &ParsedRecord| key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes));
         let (count, schema) = match typed.count_mismatches(records).await {
             Ok(count) if typed.has_schema() => (count, format!("the schema of subject '{subject}'")),
             // The topic uses schemas, but under another subject name or in an unconfigured
             // registry.
-            _ if neighbour.as_ref().and_then(names) == Some(true) && !typed.has_schema() => {
+            _ if typed.newest.is_some() && !typed.has_schema() => {
                 (records.iter().filter(|record| names(record) == Some(false)).count(), "a schema, as the topic's others are".to_owned())
             }
             Ok(_) => continue,

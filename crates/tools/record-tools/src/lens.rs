@@ -3,13 +3,15 @@
 use std::time::{Duration, Instant};
 
 use ottla_client::consumer::ConsumerRecord;
-use ottla_schema::CodecOptions;
-use ottla_serdes::internal::{Decoder, Registry, SchemaId};
+use ottla_schema::{CodecOptions, Schema, limits};
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{Decoder, Framed, Registry, SchemaId};
 
 use crate::console_consumer::decoding::{ErrorPolicy, RecordDecoder};
 use crate::console_consumer::deserializer::Deserializer;
 use crate::console_consumer::key::KeySearch;
 use crate::query::Query;
+use crate::raw_protobuf;
 use crate::readable::{self, Layout};
 use crate::schema_options::PARTS;
 use crate::text_search::TextSearch;
@@ -67,6 +69,8 @@ struct DecodedParts {
     /// Whether `decoding` has the current record.
     is_decoded: bool,
     deserializers: [Option<Deserializer>; 2],
+    /// Whether to read the key and value as Protobuf if no schema decodes them.
+    is_raw_protobuf: [bool; 2],
     /// The key and value text produced by numeric and boolean deserializers.
     texts: [Vec<u8>; 2],
     shown: [DataFormat; 2],
@@ -83,6 +87,14 @@ impl DecodedParts {
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             let text = &mut self.texts[at];
             text.clear();
+            if let Some(bytes) = bytes.filter(|_| self.is_raw_protobuf[at] && self.shown[at] == DataFormat::Bytes) {
+                let payload =
+                    Framed::read(PARTS[at], record.headers, bytes).and_then(|it| Some(it.message(&mut [0; limits::DEPTH]).ok()?.1));
+                match raw_protobuf::decode(payload.unwrap_or(bytes), 0) {
+                    Some(json) => (*text, self.shown[at]) = (json.to_string().into_bytes(), DataFormat::Json(None)),
+                    None => self.misfit = Some(format!("its {} is not a Protobuf message of at most 2 MiB", PARTS[at].name())),
+                }
+            }
             let Some((deserializer, bytes)) = self.deserializers[at].filter(|it| it.prints_json()).zip(bytes) else { continue };
             if deserializer.write(bytes, text).is_err() {
                 let format = deserializer.name().trim_end_matches("Deserializer").to_lowercase();
@@ -146,6 +158,7 @@ impl RecordInspector {
                 decoding,
                 is_decoded: false,
                 deserializers,
+                is_raw_protobuf: [false; 2],
                 texts: Default::default(),
                 shown: [DataFormat::Bytes; 2],
                 misfit: None,
@@ -156,6 +169,18 @@ impl RecordInspector {
             query: condition.map(|search| Query::compile_condition(&search.typed).expect("it has compiled before")),
             failure: None,
         }
+    }
+
+    /// Reads keys (0) or values (1) as Protobuf: with a schema and message, or by field numbers.
+    pub fn use_protobuf(&mut self, at: usize, message: Option<(&dyn Schema, &str)>) -> Result<(), SerdesError> {
+        self.parts.is_raw_protobuf[at] = message.is_none();
+        let Some((schema, name)) = message else { return Ok(()) };
+        let (message, bare_values) = (Some(name.to_owned()), self.query.is_some());
+        let options = CodecOptions { plain_json: true, bare_values, message, ..CodecOptions::default() };
+        let decoding = self.parts.decoding.get_or_insert_with(|| RecordDecoder::new([None, None], ErrorPolicy::Mixed));
+        decoding.decoders[at] = Some(Decoder::local(schema, PARTS[at], options)?);
+        decoding.warns_of_unknown_fields[at] = true;
+        Ok(())
     }
 
     /// Decodes a record. Returns false if [`RecordInspector::fetch_and_decode`] must fetch its schemas.

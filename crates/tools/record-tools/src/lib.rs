@@ -23,6 +23,7 @@ pub mod lens;
 mod metrics;
 mod payload;
 pub mod query;
+mod raw_protobuf;
 pub mod readable;
 pub mod record_json;
 pub mod remote_options;

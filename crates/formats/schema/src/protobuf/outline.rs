@@ -24,6 +24,19 @@ pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
     message_name(schema, path).is_some()
 }
 
+/// Returns the indexes and full name of every message. The top-level messages come first.
+pub fn all_messages(schema: &dyn Schema) -> Vec<(Vec<i32>, String)> {
+    let (mut names, mut parents) = (Vec::new(), vec![Vec::new()]);
+    while let Some(parent) = parents.pop() {
+        for path in (0..).map(|index| [&parent[..], &[index]].concat()) {
+            let Some(name) = message_name(schema, &path) else { break };
+            names.push((path.clone(), name));
+            parents.push(path);
+        }
+    }
+    names
+}
+
 /// Returns the full names of the top-level messages and enums.
 pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
     let Some(file) = schema.downcast().map(ProtobufSchema::record_file) else { return Vec::new() };

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Once;
 
-use ottla_schema::protobuf::outline::message_name;
+use ottla_schema::protobuf::outline::all_messages;
 use ottla_schema::{Codec, CodecOptions, Schema, SchemaType, limits};
 
 use super::Decoded;
@@ -58,15 +58,7 @@ pub(super) struct ProtobufMessages {
 
 impl ProtobufMessages {
     pub(super) fn from_schema(schema: &dyn Schema) -> ProtobufMessages {
-        let (mut names, mut parents) = (HashMap::new(), vec![Vec::new()]);
-        while let Some(parent) = parents.pop() {
-            for path in (0..).map(|index| [&parent[..], &[index]].concat()) {
-                let Some(name) = message_name(schema, &path) else { break };
-                names.insert(path.clone(), name);
-                parents.push(path);
-            }
-        }
-        ProtobufMessages { names, pathless_notice: Once::new() }
+        ProtobufMessages { names: all_messages(schema).into_iter().collect(), pathless_notice: Once::new() }
     }
 
     /// Calls `read` with a record's message indexes and data. If it is unclear whether the record

@@ -29,7 +29,7 @@ pub(crate) enum ErrorPolicy {
 
 /// The key and value decoders, and the decoded JSON of the current record.
 pub struct RecordDecoder {
-    decoders: [Option<Decoder>; 2],
+    pub(crate) decoders: [Option<Decoder>; 2],
     tolerance: ErrorPolicy,
     texts: [Vec<u8>; 2],
     shown: [DataFormat; 2],

@@ -15,6 +15,7 @@ mod from_json;
 pub mod groups;
 mod json;
 mod occurrences;
+mod sample;
 mod scalar;
 mod to_json;
 mod types;
@@ -23,6 +24,7 @@ mod writing;
 
 pub(super) use self::builder::reachable_types;
 pub use self::occurrences::{OccurrenceRange, Occurrences};
+pub use self::sample::sample;
 pub use self::scalar::{Scalar, ScalarValue};
 pub use self::types::{EnumType, GroupLikelihood, Kind, Member, MessageType, Types};
 pub use super::features::Presence;
