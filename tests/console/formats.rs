@@ -103,6 +103,8 @@ fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
 
     let texts = [
         ("=1+1", r#""'=1+1""#),
+        ("-12.5", r#""-12.5""#),
+        ("-1+2", r#""'-1+2""#),
         ("@a", r#""'@a""#),
         ("\t-1", r#""'\t-1""#),
         (" +1", r#""'\u0020+1""#),

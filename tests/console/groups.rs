@@ -61,3 +61,22 @@ fn deleting_a_share_group_names_the_config_that_decides_where_it_starts_again() 
     let preview = browser.change("group/delete", json!({"group": "workers"}));
     assert!(preview["warnings"][0].to_string().contains("share.auto.offset.reset"), "{preview}");
 }
+
+#[test]
+fn an_active_group_loses_only_the_offsets_of_a_topic_that_it_no_longer_reads() {
+    let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
+    let browser = Browser::open(&serve, None);
+    create_lagging_group(&serve, &browser, "g");
+    browser.change("topic/create", json!({"topic": "old"}));
+    for (tool, group) in [("consumer-groups", "g"), ("share-groups", "shared")] {
+        serve.tool(&[tool, "--reset-offsets", "--group", group, "--topic", "old", "--to-earliest", "--execute"]);
+    }
+    let member = Process::start(&mut ottla(&["console-consumer", "--group", "g", "--topic", "g", "--bootstrap-server", &serve.broker()]));
+    eventually("it reads", || member.read("out").contains('v').then_some(()));
+    let preview = |group, topic| browser.post("group/delete-offsets", &json!({"group": group, "topic": topic, "preview": true})).body;
+    assert!(preview("g", "g").contains("is reading"));
+    for group in ["g", "shared"] {
+        browser.change("group/delete-offsets", json!({"group": group, "topic": "old"}));
+        assert!(preview(group, "old").contains("has no offsets"), "{group}");
+    }
+}

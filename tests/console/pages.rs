@@ -75,6 +75,9 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     assert_eq!(rows, json!([["9223372036854775807", null]]));
     assert_eq!(browser.ask("sql/query", json!({"sql": "SHOW STREAMS"}))["rows"], json!([["S", "s", "JSON"]]));
     let explained = browser.ask("sql/query", json!({"sql": "EXPLAIN q"}));
+    eventually("the query is reported", || {
+        browser.post("overview", &json!({})).body.contains("1 query failed or stalled: CSAS_A_1").then_some(())
+    });
     assert_eq!(explained["rows"][1], json!(["overriddenProperties", r#"{"sasl.jaas.config":"[hidden]"}"#]));
 }
 
@@ -216,7 +219,7 @@ fn a_running_connector_whose_server_is_down_is_not_healthy() {
     let overview = eventually("Connect has answered", || {
         Some(browser.ask("overview", json!({}))).filter(|it| !it.to_string().contains("Connect has not answered in time"))
     });
-    let check = overview["checks"].as_array().and_then(|checks| checks.last()).expect("a check");
+    let check = overview["checks"].as_array().and_then(|checks| checks.iter().find(|it| it["name"] == "connectors")).expect("a check");
     assert_eq!((&check["status"], &check["findings"][0]["links"][0]["name"]), (&json!("warning"), &json!("hook")), "{check}");
 }
 

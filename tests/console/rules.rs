@@ -193,6 +193,9 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
         let reply = eventually("the ACL holds", || Some(ann.post("sql/query", &query)).filter(|it| it.problem() == problem));
         assert_eq!(reply.body.contains(&record), operation == "READ", "{}", reply.body);
     }
+    eventually("she may only read", || {
+        (ann.post("topic", &json!({"topic": "orders"})).json()["denied"] == json!(["WRITE", "DELETE", "ALTER"])).then_some(())
+    });
     assert_eq!(Browser::open(&console, None).log_in(&json!({"user": "admin", "password": SECRET})).problem(), "login");
     let (requests, anns) = (ksql.requests(), format!("authorization: Basic {}", STANDARD.encode(format!("ann:{SECRET}"))));
     assert!(requests.contains(&anns) && requests.lines().all(|line| !line.starts_with("authorization") || line == anns));

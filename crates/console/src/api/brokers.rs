@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
 use ottla_client::{ErrorCode, TopicPartition};
-use ottla_tools::internal::{balancer_status, check_moves, complete_advice, predict_election};
+use ottla_tools::internal::{METADATA_VERSION, MetadataVersion, balancer_status, check_moves, complete_advice, predict_election};
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
@@ -86,9 +86,12 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let mut answer = view.add_freshness(json!({"quorum": voters.as_ref().map(quorum_json), "balancer": balancer}));
     answer["rows"] = counts.into_iter().map(row).collect();
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
-        all.supported
-            .iter()
-            .map(|(name, it)| json!({"name": name, "level": all.finalized.get(name).map(|it| it.max), "min": it.min, "max": it.max}))
+        all.supported.iter().map(|(name, it)| {
+            let level = all.finalized.get(name).map(|it| it.max);
+            let releases =
+                [level, Some(it.min), Some(it.max)].map(|level| MetadataVersion(level?).name().filter(|_| name == METADATA_VERSION));
+            json!({"name": name, "level": level, "min": it.min, "max": it.max, "releases": releases})
+        })
     }));
     answer["moves"] = Value::from_iter(moves.iter().flatten().take(MAX_ROWS).map(|(at, it)| {
         json!({"topic": at.topic, "partition": at.partition, "replicas": it.replicas, "adding": it.adding_replicas, "removing": it.removing_replicas})

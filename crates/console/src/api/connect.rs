@@ -372,6 +372,20 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .require_confirmation(deletes.then_some(name)))
 }
 
+pub(crate) async fn clear_ledger(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let (rest, name, table) = (call.clients().connect().await?, call.name("connector")?, call.text("table")?);
+    let (write_access, status) = (call.clients().write_access(rest).await?, rest.get(&connector_path(call, "/status")?).await?);
+    let entries = ledger_entries(&status).iter().filter(|it| it["table"] == table).map(ledger_entry);
+    let rows = entries.map(|it| ["column", "problem"].map(|field| str_or_empty(&it[field]).to_owned()).into()).collect();
+    let path = connector_path(call, &format!("/ledger?table={}", encode_segment(table)))?;
+    let command = cli_command(call, rest, &format!("ledger {} {} --clear", shell_word(name), shell_word(table)));
+    let apply =
+        async move { write_access.send(Method::DELETE, &path, None).await.map(|_| format!("The entries for '{table}' were cleared.")) };
+    Ok(ChangePlan::new(format!("The ledger entries of '{name}' for '{table}' will be cleared."), command, Box::pin(apply))
+        .with_table(&["Column", "Problem"], rows)
+        .warn(["This repairs no data, so apply the fix first"]))
+}
+
 /// Uses the user's own clients, so that the dead-letter topic's ACLs apply.
 async fn open_dead_letter_queue(call: &ApiCall, rest: &RestClient) -> Result<Queue> {
     let (info, admin) = (rest.get(&connector_path(call, "")?).await?, call.admin().await?);

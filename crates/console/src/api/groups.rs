@@ -1,4 +1,4 @@
-//! API routes to list groups, show a group's lag, and reset offsets.
+//! API routes to list groups, show a group's lag, and reset or delete offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,11 +6,12 @@ use std::time::Duration;
 use ottla_client::TopicPartition;
 use ottla_client::admin::{GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec};
 use ottla_tools::internal::group_status::{GroupStatus, LookupLimits, PartitionStatus};
-use ottla_tools::internal::{OffsetResetPlan, ResetTo, plan_reset};
+use ottla_tools::internal::{OffsetResetPlan, ResetTo, committed_offsets, plan_reset};
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
+use super::permissions;
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::{self, SortKey};
@@ -70,6 +71,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     };
     let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
     let mut answer = json!({"group": group.row(), "history": history, "notes": current.notes()});
+    answer["denied"] = if view.stale.is_none() { permissions::denied_on_group(call, name).await } else { json!([]) };
     answer["offsets"] = current.partitions.iter().map(offset).collect();
     answer["members"] = Value::from_iter(current.members().iter().map(|it| {
         let assignment = by_topic(it.assignment.iter().map(|partition| (&partition.topic, partition.partition)));
@@ -82,15 +84,21 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
 
 /// Returns the group's type. Fails if the group has members.
 async fn require_inactive(call: &ApiCall, name: &str) -> Result<GroupType> {
+    require_inactive_unless(call, name, &[]).await
+}
+
+/// Like [`require_inactive`], but groups of the `exempt` types may have members.
+async fn require_inactive_unless(call: &ApiCall, name: &str, exempt: &[GroupType]) -> Result<GroupType> {
     let listed = call.admin().await?.list_groups(&ListGroupsFilter::default()).await?;
     let missing = || listed.errors.first().map_or_else(|| group_not_found(name), |(_, error)| error.clone().into());
     let group = listed.groups.iter().find(|group| group.group_id == name).ok_or_else(missing)?;
-    if let Some(state) = group.state.filter(|state| !matches!(state, GroupState::Empty | GroupState::Dead)) {
+    let kind = group.type_.unwrap_or(GroupType::Classic);
+    if let Some(state) = group.state.filter(|state| !exempt.contains(&kind) && !matches!(state, GroupState::Empty | GroupState::Dead)) {
         return Err(Cause::Failed
             .because(format!("group '{name}' is active: its state is {}", state.name()))
             .advise("stop its members first"));
     }
-    Ok(group.type_.unwrap_or(GroupType::Classic))
+    Ok(kind)
 }
 
 /// Returns the CLI command for a group change. Only consumer groups have the short `verb` form.
@@ -181,6 +189,38 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .warn(keeps_state)
         .warn(notices)
         .pin_offsets(shown))
+}
+
+pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let (name, topic, admin) = (call.name("group")?, call.name("topic")?, call.admin().await?);
+    let consumer_types = [GroupType::Classic, GroupType::Consumer];
+    let kind = require_inactive_unless(call, name, &consumer_types).await?;
+    if consumer_types.contains(&kind) {
+        let members = single_result(admin.describe_consumer_groups(&[name.to_owned()]).await)?.members;
+        if members.iter().flat_map(|member| &member.assignment).any(|partition| partition.topic == topic) {
+            return Err(Cause::Failed.because(format!("group '{name}' is reading '{topic}'")).advise("stop those members first"));
+        }
+    }
+    let offsets = committed_offsets(admin, name, kind).await?.into_iter().filter(|(partition, _)| partition.topic == topic);
+    let (rows, partitions): (Vec<_>, Vec<_>) =
+        offsets.filter_map(|(at, it)| Some((vec![at.partition.to_string(), it?.offset.to_string()], at))).unzip();
+    if partitions.is_empty() {
+        return Err(Cause::NotFound.because(format!("group '{name}' has no offsets for the input topic '{topic}'")));
+    }
+    let apply = async move {
+        match kind {
+            GroupType::Share => single_result(admin.delete_share_group_offsets(name, &[topic.to_owned()]).await)?,
+            _ => require_all_ok(admin.delete_group_offsets(name, &partitions).await?)?,
+        }
+        Ok(format!("The offsets of group '{name}' for topic '{topic}' were deleted."))
+    };
+    let scope = flag(if kind == GroupType::Streams { "input-topic" } else { "topic" }, topic);
+    let command = cli_command(call, kind, name, ["delete-offsets", "--delete-offsets"], &scope);
+    Ok(ChangePlan::new(format!("The offsets of group '{name}' for topic '{topic}' will be deleted."), command, Box::pin(apply))
+        .with_table(&["Partition", "Offset"], rows)
+        .warn(["If the group reads this topic again, it skips or repeats records, depending on its offset reset policy"])
+        .require_confirmation(topic)
+        .about([topic]))
 }
 
 pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {

@@ -8,6 +8,7 @@ mod dependents;
 pub(crate) mod groups;
 mod internal_topics;
 pub(crate) mod overview;
+mod permissions;
 pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod schemas;

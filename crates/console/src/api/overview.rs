@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hyper::Method;
 use ottla_connect_cli::internal::{ledger_entries, state_of};
 use ottla_tools::internal::group_status::Status;
 use ottla_wire::internal::{Collect, SharedSort};
@@ -12,7 +13,7 @@ use super::connect::is_degraded;
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::plan::pluralize;
-use crate::problem::{Result, to_sentence};
+use crate::problem::{Cause, Result, to_sentence};
 use crate::snapshot::{Group, Snapshot, Topic};
 
 const MAX_LINKS: usize = 10;
@@ -88,9 +89,11 @@ fn own_groups(snapshot: &Snapshot) -> usize {
     snapshot.groups.iter().filter(|group| !group.is_internal()).count()
 }
 
-fn groups_check(snapshot: &Snapshot) -> Value {
+/// Omits the groups of the `reported` SQL queries, which have their own finding.
+fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
+    let is_reported = |name: &str| name.starts_with("_confluent-ksql-") && reported.iter().any(|id| name.ends_with(id));
     let names = |applies: fn(&Group) -> bool| -> Vec<&str> {
-        snapshot.groups.iter().filter(|group| applies(group)).map(|group| group.name.as_str()).collect()
+        snapshot.groups.iter().filter(|group| applies(group) && !is_reported(&group.name)).map(|group| group.name.as_str()).collect()
     };
     let stalled = names(|group| group.status() == Status::Stalled);
     let advice = match stalled.len() {
@@ -153,12 +156,30 @@ async fn connectors_check(call: &ApiCall) -> Value {
     check
 }
 
+/// Returns the check of the SQL server's queries, if it has any, and the ids of those it reports.
+async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
+    let ask = async { call.clients().sql().await?.ask(Method::POST, "/ksql", &json!({"ksql": "SHOW QUERIES;"})).await };
+    let (answer, not_checked) = match timeout(SERVICE_TIMEOUT, ask).await {
+        Ok(Ok(answer)) => (answer, Vec::new()),
+        Ok(Err(problem)) if matches!(problem.cause, Cause::Absent | Cause::Denied) => return None,
+        Ok(Err(problem)) => (Value::Null, vec![problem.message]),
+        Err(_) => (Value::Null, vec!["The SQL server has not answered in time.".to_owned()]),
+    };
+    let all = Some(array_or_empty(&answer[0]["queries"])).filter(|all| !all.is_empty() || !not_checked.is_empty())?;
+    let has_failed = |it: &&Value| ["ERROR", "UNRESPONSIVE"].iter().any(|state| it["statusCount"][*state].as_u64() > Some(0));
+    let failed: Vec<&str> = all.iter().filter(has_failed).map(|it| str_or_empty(&it["id"])).collect();
+    let mut check = check_result("query", all.len(), &failed, ["failed or stalled", "EXPLAIN shows a query's errors."], not_checked);
+    check["name"] = "queries".into();
+    Some((check, failed.into_iter().map(str::to_owned).collect()))
+}
+
 pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     let connectors = async {
         call.clients().settings.connect.as_ref()?;
         Some(connectors_check(call).await)
     };
-    let (view, health, connectors) = tokio::join!(call.sampler.view(), call.sampler.health(), connectors);
+    let (view, health, connectors, queries) = tokio::join!(call.sampler.view(), call.sampler.health(), connectors, queries_check(call));
+    let (queries, reported) = queries.unzip();
     let view = view?;
     let snapshot = &*view.snapshot;
     let unchecked =
@@ -168,7 +189,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         Some(Err(problem)) => unchecked(&problem.message),
         None => unchecked("Waiting for the brokers."),
     };
-    checks.extend([groups_check(snapshot)].into_iter().chain(connectors));
+    checks.extend([groups_check(snapshot, &reported.unwrap_or_default())].into_iter().chain(connectors).chain(queries));
     let status = STATUSES.into_iter().rfind(|status| checks.iter().any(|check| check["status"] == *status));
     let mut topics: Vec<&Topic> = snapshot.topics.iter().filter(|topic| !topic.is_internal()).collect();
     let (count, partitions) = (topics.len(), topics.iter().map(|topic| topic.partitions.len()).sum::<usize>());

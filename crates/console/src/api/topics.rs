@@ -8,7 +8,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::internal_topics::{self, TopicAction};
-use super::{configs, dependents};
+use super::{configs, dependents, permissions};
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::{self, MAX_ROWS, SortKey};
@@ -65,6 +65,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .map(|(largest, all)| largest as f64 * topic.partitions.len() as f64 / all as f64);
     let mut answer = json!({"topic": topic.row(), "skew": skew, "history": {"times": snapshot.times, "rates": topic.rates.to_json()}});
     answer["partitions"] = partitions.collect();
+    answer["denied"] = if view.stale.is_none() { permissions::denied_on_topic(call, name).await } else { json!([]) };
     answer["query"] = super::sql::preview_query(name).into();
     answer["groups"] = snapshot.groups.iter().filter(|group| group.reads(name)).take(MAX_ROWS).map(Group::row).collect();
     Ok(view.add_freshness(answer))

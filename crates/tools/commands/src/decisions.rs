@@ -98,25 +98,9 @@ pub async fn plan_reset(
     named: Option<BTreeSet<TopicPartition>>,
     to: ResetTo,
 ) -> anyhow::Result<OffsetResetPlan> {
-    let mut committed = CommittedOffsets::new();
-    match kind {
-        GroupType::Share => {
-            for offsets in admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await.into_values() {
-                committed
-                    .extend(offsets?.into_iter().map(|(partition, it)| (partition, it.ok().flatten().map(|it| it.start_offset.into()))));
-            }
-        }
-        GroupType::Streams => {
-            for description in admin.describe_streams_groups(&[group.to_owned()]).await.into_values() {
-                committed = committed_in_inputs(admin, &description?).await?;
-            }
-            if let Some(foreign) = named.iter().flatten().find(|partition| !committed.contains_key(partition)) {
-                return Err(Failure::new(format!("{foreign} is not an input of group '{group}'"))
-                    .advise("choose a topic that it reads")
-                    .into());
-            }
-        }
-        _ => committed = target::fetch_committed(admin, group).await?,
+    let committed = committed_offsets(admin, group, kind).await?;
+    if let Some(foreign) = named.iter().flatten().find(|partition| kind == GroupType::Streams && !committed.contains_key(partition)) {
+        return Err(Failure::new(format!("{foreign} is not an input of group '{group}'")).advise("choose a topic that it reads").into());
     }
     let target = match to {
         ResetTo::Earliest => ResetTarget::Earliest,
@@ -138,6 +122,26 @@ pub async fn plan_reset(
     }
     let old = committed.into_iter().filter_map(|(partition, committed)| Some((partition, committed?.offset))).collect();
     Ok(OffsetResetPlan { old, new, notices: notices.lines() })
+}
+
+/// Returns a group's offsets. For a streams group, only those of its input topics.
+pub async fn committed_offsets(admin: &Admin, group: &str, kind: GroupType) -> anyhow::Result<CommittedOffsets> {
+    let mut committed = CommittedOffsets::new();
+    match kind {
+        GroupType::Share => {
+            for offsets in admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await.into_values() {
+                committed
+                    .extend(offsets?.into_iter().map(|(partition, it)| (partition, it.ok().flatten().map(|it| it.start_offset.into()))));
+            }
+        }
+        GroupType::Streams => {
+            for description in admin.describe_streams_groups(&[group.to_owned()]).await.into_values() {
+                committed = committed_in_inputs(admin, &description?).await?;
+            }
+        }
+        _ => committed = target::fetch_committed(admin, group).await?,
+    }
+    Ok(committed)
 }
 
 /// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.

@@ -209,6 +209,7 @@ pub mod internal {
     pub use ottla_admin_tools::tiered::tier_sizes;
     pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
     pub use ottla_admin_tools::units::resolve as resolve_unit;
+    pub use ottla_log::metadata::features::{METADATA_VERSION, MetadataVersion};
 
     pub mod group_status {
         pub use ottla_admin_tools::group_status::*;
