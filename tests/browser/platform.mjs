@@ -54,6 +54,8 @@ export const platformSteps = {
     await visitor.look('share-group');
     await visitor.change('Reset offsets', { fields: { To: 'earliest' }, command: /kafka-share-groups .*--to-earliest/ });
     await visitor.sees('is 38 records');
+    await visitor.change('Delete offsets', { fields: { Topic: 'orders' }, command: /--delete-offsets --topic orders/, confirm: 'orders', look: 'delete-offsets' });
+    await visitor.sees('This group has no offsets');
     await visitor.change('Delete group', { command: /kafka-share-groups .*--delete/, confirm: 'packers' });
     await visitor.open('topics/orders?do=delete');
     await visitor.sees("the stream 'ORDERS'", "the query 'CTAS_TOTALS");
@@ -69,12 +71,13 @@ export const platformSteps = {
     await client.send('orders', orders(30, 2));
     await client.send('heartbeats', [{ value: 'beat', timestamp: String(Date.now() - 600_000) }]);
     const visitor = await Visitor.of(await target.printed(LINK));
-    const Config = [
-      'source.cluster.alias=east', `source.cluster.bootstrap.servers=${source.address}`, `target.cluster.bootstrap.servers=${target.address}`,
-      'source.cluster.ssl.key.password=not-to-be-shown', 'replication.factor=1', ...['key', 'value', 'header'].map((it) => `${it}.converter=${BYTES}`),
-    ].join('\n');
+    const config = {
+      'connector.class': 'MirrorSourceConnector', 'source.cluster.alias': 'east', 'source.cluster.bootstrap.servers': source.address,
+      'target.cluster.bootstrap.servers': target.address, 'source.cluster.ssl.key.password': 'not-to-be-shown', 'replication.factor': 1,
+      'key.converter': BYTES, 'value.converter': BYTES, 'header.converter': BYTES,
+    };
     await visitor.open('connectors');
-    await visitor.change('Create connector', { fields: { Name: 'from-east', Class: 'org.apache.kafka.connect.mirror.MirrorSourceConnector', Config }, command: /connect/ });
+    await visitor.change('Create connector', { fields: { Config: JSON.stringify({ name: 'from-east', config }, null, 2) }, command: /connect/, look: 'connector-json' });
     await visitor.sees('east.orders', /^1\d min$/);
     await visitor.look('mirror');
     await visitor.click('east.orders');
@@ -88,6 +91,10 @@ export const platformSteps = {
     await visitor.click('Delete topic');
     await visitor.dialog.getByText('connectors vanish').waitFor();
     await visitor.look('delete-config-topic');
+    source.child.kill('SIGKILL');
+    await visitor.open('connectors');
+    await visitor.row('recent error').waitFor();
+    await visitor.look('mirror-without-source');
     await visitor.close();
     for (const { child } of [source, target]) child.kill();
   },
@@ -110,7 +117,16 @@ export const platformSteps = {
     await visitor.change('Elect', { within: visitor.row(/2, 1(?!,)/), fields: {}, command: /--topic orders --partition 0/ });
     await visitor.open('brokers');
     await visitor.row('Broker 3').getByText('Up').waitFor();
+    await visitor.row('metadata.version').getByText(/^\d\.\d-IV\d$/).waitFor();
     await visitor.look('three-brokers');
+    await visitor.change('Mode: advise', { fields: { Mode: 'heal' }, command: /balancer.mode=heal/, look: 'balancer-mode' });
+    await visitor.change('Pause', { command: /balancer.paused=true/ });
+    await visitor.open('');
+    await visitor.page.locator('.advice code', { hasText: `ottla cluster balancer resume --bootstrap-server ${address}` }).waitFor();
+    await visitor.look('overview-advice');
+    await visitor.open('brokers');
+    await visitor.change('Resume', { command: /balancer.paused=false/ });
+    await visitor.sees('Mode: heal', /^Pause$/);
 
     visitor.isRefusalExpected = true;
     const third = Number(readFileSync(join(data, 'node-3/process-id'), 'utf8'));

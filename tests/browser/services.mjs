@@ -84,6 +84,16 @@ export const serviceSteps = {
     await visitor.row(MARKUP).nth(1).waitFor();
     await page.goBack();
 
+    // Only CDC connectors have entries, and they need a database.
+    const seen = { offset: null, timeMs: 0 };
+    const ledger = [{ table: 'shop.orders', column: 'total', count: '3', problem: 'Values were rounded', cure: 'Widen the column', first: seen, last: seen }];
+    await page.route('**/api/connector', async (it) => it.fulfill({ json: { ...(await (await it.fetch()).json()), ledger } }));
+    await visitor.click('Ledger');
+    await visitor.row('shop.orders').waitFor();
+    await visitor.look('ledger');
+    await visitor.change('Clear', { command: /ledger archive shop.orders --clear/ });
+    await page.unrouteAll({ behavior: 'wait' });
+
     await visitor.click('Tasks');
     await visitor.change('Restart task', { command: /restart/ });
     await visitor.change('Pause', { command: /pause/ });

@@ -111,6 +111,43 @@ export const stateSteps = {
     await visitor.close();
   },
 
+  async 'a user with one topic'() {
+    const { address, printed, child } = await serve(['--secure', '--with', 'ui=0']);
+    const file = await printed(/--command-config (\S+)\n/);
+    const asAdmin = (/** @type {string} */ line) => tool(...line.split(' '), '--bootstrap-server', address, '--command-config', file);
+    await asAdmin('topics create orders');
+    await asAdmin('consumer-groups --reset-offsets --group audit --topic orders --to-earliest --execute');
+    await asAdmin('configs --alter --user bob --add-config SCRAM-SHA-512=[password=bob-secret]');
+    await asAdmin('acls --add --allow-principal User:bob --consumer --topic orders --group audit');
+    const visitor = await Visitor.of(await printed(LINK));
+    await visitor.fill({ User: 'bob', Password: 'bob-secret' });
+    await visitor.click('Log in');
+    await visitor.sees('Not checked with your permissions');
+    assert.doesNotMatch(await visitor.page.locator('.checks').innerText(), /lacks/);
+    await visitor.look('overview-few-permissions');
+    for (const [place, disabled] of [['topics/orders', ['Delete records', 'Delete topic', 'Import', 'Produce']], ['groups/audit', ['Delete group', 'Delete offsets']]]) {
+      await visitor.open(place);
+      await visitor.page.getByRole('button', { name: disabled[1], disabled: true }).waitFor();
+      assert.deepEqual(await visitor.page.locator('.heading button:disabled').allInnerTexts(), disabled);
+    }
+    await visitor.look('group-few-permissions');
+    await visitor.close();
+    child.kill();
+  },
+
+  async 'JSON with spacing and escapes'({ visitor, client }) {
+    await client.create('cities');
+    await client.send('cities', [{ value: '{"status": "paid", "city": "Z\\u00fcrich"}' }]);
+    await visitor.open('topics/cities?q=Zürich');
+    await visitor.row('{"status":"paid","city":"Zürich"}').click();
+    await visitor.look('search-json');
+    await visitor.click('Send again');
+    const Value = await visitor.dialog.getByLabel('Value', { exact: true }).inputValue();
+    assert.equal(Value, '{\n  "status": "paid",\n  "city": "Zürich"\n}');
+    await visitor.click('Cancel');
+    await visitor.change('Send again', { fields: { Value: Value.replace('paid', 'sent') }, command: /\{"status":"sent","city"/, look: 'send-json-again' });
+  },
+
   // One broker cannot get into these states within a test's time, so the test edits the server's
   // answers, and checks what the page shows and would send.
   async 'states with edited answers'({ visitor, page }) {
@@ -128,6 +165,8 @@ export const stateSteps = {
     const partitions = [{ topic: 'payments', partition: 0, start: LARGEST, heldBack: LARGEST }];
     await edited('transactions', () => ({ rows: [{ id: null, producerId: LARGEST, state: 'Ongoing', ageMs: 9e6, timeoutMs: null, isHanging: true, partitions }] }));
     await edited('brokers', () => ({ moves: [{ topic: 'orders', partition: 2, replicas: [1, 2], adding: [2], removing: [1] }] }));
+    const large = { start: '1234567890', end: '2345678901', bytes: 987e6, remoteBytes: 987e9, pending: '123456' };
+    await edited('topic', (it) => ({ topic: { ...it.topic, isTiered: true }, partitions: it.partitions.map((one) => ({ ...one, ...large })) }));
     await edited('group', ({ group }) => ({
       group: { ...group, isStalled: true, status: 'stalled', label: 'Stalled' }, notes: [{ severity: 'problem', message: 'This group is stalled.', advice: '' }],
     }));
@@ -137,6 +176,10 @@ export const stateSteps = {
       assert.deepEqual(await previewOf('transaction/abort', 'Abort'), { topic: 'payments', partition: 0, start: LARGEST, preview: true });
       await visitor.open('brokers');
       assert.deepEqual((await previewOf('brokers/reassign', 'Cancel')).moves, [{ topic: 'orders', partition: 2, replicas: null }]);
+      await visitor.open('topics/orders/partitions');
+      await visitor.sees('To upload');
+      await visitor.look('tiered-partitions');
+      assert.ok(await page.locator('.table').evaluate((it) => it.scrollWidth <= it.clientWidth), 'the table fits the page');
       await visitor.open('groups/billing');
       await visitor.sees('This group is stalled', 'The oldest unread record');
       await page.locator('canvas').first().waitFor();

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { clusterSteps } from './cluster.mjs';
 import { clientOf, fill } from './data.mjs';
 import { platformSteps } from './platform.mjs';
+import { protobufSteps } from './protobuf.mjs';
 import { apacheKafka, LINK, options, ROOT, serve, ui } from './servers.mjs';
 import { serviceSteps } from './services.mjs';
 import { stateSteps } from './states.mjs';
@@ -46,7 +47,7 @@ async function run(name, step) {
   for (const fault of faults.splice(0)) console.log(`     ${fault}`);
 }
 
-for (const [name, step] of Object.entries({ ...clusterSteps, ...serviceSteps, ...stateSteps, ...platformSteps })) {
+for (const [name, step] of Object.entries({ ...clusterSteps, ...serviceSteps, ...protobufSteps, ...stateSteps, ...platformSteps })) {
   if (!new RegExp(options.only ?? '').test(name)) continue;
   if (absent.includes(name)) console.log(`SKIPPED ${name}: this console has no such service`);
   else await run(name, () => step({ visitor, page: visitor.page, client, address }));

@@ -140,6 +140,7 @@ const stream = (name) => async (request, each, signal) => {
  * @property {string} cluster The name of the profile, or the address.
  * @property {string[]} clusters The profiles, if there are several. Then they and `cluster` are told before the login too.
  * @property {string} bootstrap The brokers' addresses.
+ * @property {string|null} cliFlags What connects a command to this cluster, with a leading space.
  * @property {string} version
  * @property {boolean} isReadOnly
  * @property {boolean} allowsConnectors Whether connectors may be created and configured.
@@ -186,15 +187,15 @@ export async function enter() {
 // The overview, and the search behind "/"
 
 /**
- * `name` is that of a topic, group, broker (its id), subject or connector.
- * @typedef {{page: 'topic'|'group'|'broker'|'subject'|'connector'|'brokers'|'transactions', name: string}} Link
- * @typedef {{severity: 'problem'|'warning', message: string, advice: string, links: Link[]}} Finding
+ * `name` is that of a topic, group, broker (its id), subject, connector or SQL query. `commands` are those that `advice` quotes.
+ * @typedef {{page: 'topic'|'group'|'broker'|'subject'|'connector'|'query'|'brokers'|'transactions', name: string}} Link
+ * @typedef {{severity: 'problem'|'warning', message: string, advice: string, commands?: string[], links: Link[]}} Finding
  * @typedef {'ok'|'warning'|'problem'|'unknown'|'n/a'} Status
  * @typedef {{name: string, status: Status, summary: string|null, findings: Finding[], notChecked: string[]}} Check
  */
 
 /**
- * `checks` are those of `ottla health`, then "groups" and, with Connect, "connectors".
+ * `checks` are those of `ottla health`, then "groups" and, with those services, "connectors" and "queries".
  * @type {Route<{}, Freshness & {
  *   status: Status, clusterId: string|null, checks: Check[],
  *   brokers: number, topics: number, partitions: number, internalPartitions: number, groups: number, bytes: number|null,
@@ -233,13 +234,13 @@ export const find = route('find');
 export const topics = route('topics');
 
 /**
- * `skew` is the largest partition's records divided by the mean.
+ * `skew` is the largest partition's records divided by the mean. `denied` has ACL operations, such as WRITE.
  * @typedef {{
  *   partition: number, leader: number|null, replicas: number[], isr: number[], start: Long|null, end: Long|null,
  *   bytes: number|null, remoteBytes: number|null, pending: Long|null,
  * }} Partition
  * @type {Route<{topic: string}, Freshness & {
- *   topic: TopicRow, partitions: Partition[], skew: number|null, groups: GroupRow[], query: string,
+ *   topic: TopicRow, partitions: Partition[], skew: number|null, groups: GroupRow[], query: string, denied: string[],
  *   history: {times: number[], rates: (number|null)[]}}>}
  */
 export const topic = route('topic');
@@ -250,7 +251,11 @@ export const topic = route('topic');
  */
 export const producers = route('topic/producers');
 
-/** @type {Route<{topic: string}, {key: string|null, value: string|null}>} The subjects that its keys and values have. */
+/**
+ * The subjects and Protobuf messages for its keys and values. The first of each list is the default.
+ * @typedef {{subject: string, message: string|null}} RecordType
+ * @type {Route<{topic: string}, {key: string|null, value: string|null, keyTypes: RecordType[], valueTypes: RecordType[]}>}
+ */
 export const topicSubjects = route('topic/subjects');
 
 /** @type {Change<{topic: string, partitions?: number, replicas?: number, configs?: Record<string, string>}>} */
@@ -283,8 +288,10 @@ export const alterConfigs = route('configs/alter');
 /**
  * `auto` decodes by the registry where a record names a schema, and otherwise shows JSON, text or hex.
  * The numbers are those of Kafka's serializers. `format` is for headers, and for what has no other.
- * @typedef {'auto'|'text'|'hex'|'long'|'integer'|'short'|'double'|'float'|'boolean'} Format
- * @typedef {{format?: 'auto'|'text'|'hex', keyFormat?: Format, valueFormat?: Format}} Formats
+ * `protobuf` needs no registry: it uses the text of a .proto file, or else shows field numbers.
+ * @typedef {{text: string, message?: string}} Proto
+ * @typedef {'auto'|'text'|'hex'|'protobuf'|'long'|'integer'|'short'|'double'|'float'|'boolean'} Format
+ * @typedef {{format?: 'auto'|'text'|'hex', keyFormat?: Format, valueFormat?: Format, keyProto?: Proto, valueProto?: Proto}} Formats
  */
 
 /**
@@ -336,6 +343,8 @@ export const alterConfigs = route('configs/alter');
  * @property {Formats['format']} [format]
  * @property {Format} [keyFormat]
  * @property {Format} [valueFormat]
+ * @property {Proto} [keyProto]
+ * @property {Proto} [valueProto]
  * @property {number} [limit] 50 unless given, and at most 500.
  * @property {string} [cursor]
  */
@@ -368,7 +377,7 @@ export const table = stream('records/table');
 /**
  * One record. `key` and `value` are indented, in pieces to colour, and cut after 256 KB. `draft`
  * has them for editing, exactly, or null if they are too large.
- * @typedef {{key: Required<Input>|null, value: Required<Input>|null, hasAllHeaders: boolean}} Draft
+ * @typedef {{key: Input|null, value: Input|null, hasAllHeaders: boolean}} Draft
  * @typedef {['plain'|'name'|'string'|'number'|'literal'|'hex'|'escape', string]} Piece
  * @typedef {{topic: string, partition: number, offset: Long}} Place
  * @type {Route<Place & Formats, {record: KafkaRecord, key: Piece[], value: Piece[], draft: Draft, isCut: boolean}>}
@@ -376,9 +385,9 @@ export const table = stream('records/table');
 export const record = route('record');
 
 /**
- * `as` is a `Format` but `auto`, or `schema`, which writes JSON by the latest schema of the subject
- * TOPIC-key or TOPIC-value. In a draft it is `null` for a part that is missing.
- * @typedef {{text: string, as?: string}} Input
+ * `as` is a `Format` but `auto`; `json`, which removes spacing; or `schema`, which encodes JSON with the
+ * latest schema of `subject` (see `topicSubjects`). In a draft it is `null` for a part that is missing.
+ * @typedef {{text: string, as: string, proto?: Proto} & Partial<RecordType>} Input
  * @typedef {{name: string, value: string|null}} Header
  * @type {Change<{topic: string, partition?: number, key: Input|null, value: Input|null, headers?: Header[]}>}
  */
@@ -440,7 +449,7 @@ export const groups = route('groups');
  * @typedef {{topic: string, partition: number, firstUnread: Long|null, committed: Long|null, end: Long|null, lag: Long|null, lagSeconds: number|null, deleted: Long, member: string|null}} GroupOffset
  * @type {Route<{group: string}, Freshness & {
  *   group: GroupRow, members: Member[], offsets: GroupOffset[], notes: {severity: 'problem'|'warning'|'info', message: string, advice: string}[],
- *   history: {times: number[], lags: (number|null)[], seconds: (number|null)[]}}>}
+ *   history: {times: number[], lags: (number|null)[], seconds: (number|null)[]}, denied: string[]}>}
  */
 export const group = route('group');
 
@@ -451,6 +460,9 @@ export const group = route('group');
  */
 export const resetOffsets = route('group/reset');
 
+/** @type {Change<{group: string, topic: string}>} */
+export const deleteOffsets = route('group/delete-offsets');
+
 /** @type {Change<{group: string}>} */
 export const deleteGroup = route('group/delete');
 
@@ -460,12 +472,13 @@ export const deleteGroup = route('group/delete');
  * @typedef {{path: string, bytes: number, totalBytes: number|null, usableBytes: number|null, isOffline: boolean}} Disk
  * @typedef {{id: number, address: string|null, rack: string|null, isUp: boolean|null, leaders: number, replicas: number, notPreferred: number, disks: Disk[]}} Broker
  * @typedef {{id: number, role: 'leader'|'follower'|'observer', end: Long, lag: Long, lastFetchMs: number|null}} Voter
- * @typedef {{name: string, level: number|null, min: number, max: number}} Feature
+ * @typedef {{name: string, level: number|null, min: number, max: number, releases: (string|null)[]}} Feature `releases` names the three levels.
  * @typedef {{topic: string, partition: number, replicas: number[], adding: number[], removing: number[]}} Move
  * @typedef {{topic: string, partition: number, replicas: number[], newReplicas: number[], logDirs: {nodeId: number, logDir: string}[], state: string,
  *   message: string, bytes: number, copiedBytes?: number, elapsedMs?: number, problem?: string|null}} BalancerMove
- * @typedef {{state: string, message: string, advice: string|null, moving: BalancerMove[], planned: BalancerMove[], ended: BalancerMove[],
- *   unmended: {message: string, advice: string|null}[], notes: string[]}} Balancer
+ * @typedef {{message: string, advice: string|null, commands?: string[]}} Advised
+ * @typedef {Advised & {state: string, mode?: string|null, paused?: boolean|null, moving: BalancerMove[], planned: BalancerMove[], ended: BalancerMove[],
+ *   unmended: Advised[], notes: string[]}} Balancer
  * @type {Route<{}, Freshness & {
  *   rows: Broker[], quorum: {leader: number, epoch: number, highWatermark: Long, nodes: Voter[]}|null,
  *   features: Feature[], moves: Move[], balancer: Balancer|null}>}
@@ -548,6 +561,9 @@ export const subjects = route('subjects');
  */
 export const subject = route('subject');
 
+/** @type {Route<RecordType, {text: string}>} An example record, as JSON. */
+export const sample = route('subject/sample');
+
 /**
  * The lines of two versions, for showing them side by side.
  * @typedef {{change: 'same'|'removed'|'added', text: string}} DiffLine
@@ -573,11 +589,12 @@ export const deleteSubject = route('subject/delete');
 // Connect
 
 /**
- * `lag` and `lagSeconds` are those of a sink's group. `delayMs` is a mirror's.
+ * `lag` and `lagSeconds` are those of a sink's group. `delayMs` is a mirror's. `behindAgeMs` is the age
+ * of the measurement `behindMs`, or null if that is current.
  * @typedef {{trace: string|null, lastError: {message: string, timeMs: number}|null}} Troubles
- * @typedef {{lag: Long|null, behindMs: number|null, recordAgeMs: number|null, commitTimeMs: number|null, heldPartitions: number}} Progress
+ * @typedef {{lag: Long|null, behindMs: number|null, behindAgeMs: number|null, recordAgeMs: number|null, commitTimeMs: number|null, heldPartitions: number}} Progress
  * @typedef {Troubles & {id: number, state: string, worker: string, progress: Progress}} Task
- * @typedef {Troubles & {name: string, type: string, class: string, state: string, tasks: Task[], lag: Long|null, lagSeconds: number|null, delayMs: number|null, deadLetterTopic: string|null, ledgerEntries: number, isJar: boolean}} ConnectorRow
+ * @typedef {Troubles & {name: string, type: string, class: string, state: string, tasks: Task[], lag: Long|null, lagSeconds: number|null, delayMs: number|null, deadLetterTopic: string|null, ledgerEntries: number, isJar: boolean, isDegraded: boolean}} ConnectorRow
  * @type {Route<Paging, {rows: ConnectorRow[], total: number, all: number}>}
  */
 export const connectors = route('connectors');
@@ -609,6 +626,12 @@ export const configureConnector = route('connector/configure');
 
 /** @type {Change<{connector: string, action: 'pause'|'resume'|'stop'|'restart'|'delete', task?: number}>} */
 export const controlConnector = route('connector/control');
+
+/** @type {Change<{connector: string, table: string}>} */
+export const clearLedger = route('connector/clear-ledger');
+
+/** Parses JSON that a user has pasted. Numbers become text, so that they keep their digits. */
+export const parsePasted = (/** @type {string} */ text) => JSON.parse(text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, (it) => (it.startsWith('"') ? it : `"${it}"`)));
 
 /**
  * `example` is the newest dead letter of a cause. `waiting` counts those not yet sent back.

@@ -35,7 +35,7 @@ import { table } from './table.js';
  * @property {string} verb The label of the button that makes the change.
  * @property {Field[]} [fields]
  * @property {(values: Values) => Request|Promise<Request>} request May throw a `mistake`.
- * @property {(values: Values) => View} [help] Shows below the fields.
+ * @property {(values: Values, set: (name: string) => (value: string) => void) => View} [help] Shows below the fields.
  * @property {boolean} [isDangerous]
  * @property {(request: Request) => string} [next] The address to open afterwards.
  */
@@ -168,7 +168,7 @@ function Dialog({ route, spec }) {
     <form ref=${form} onSubmit=${submitted(plan ? apply : preview)}>
       <h2>${title}${session.clusters.length > 0 && html` ${badge(session.cluster)}`}</h2>
       <fieldset disabled=${isApplying}>${fields.filter((it) => it.when?.(values) ?? true).map((it) => input(it, values[it.name], set(it.name)))}</fieldset>
-      ${spec.help?.(values)}
+      ${spec.help?.(values, set)}
       ${failure(work.problem ?? refusal)}
       ${plan && html`<div class="effect" role="group" aria-label="Effect" tabindex="-1">${effectView(plan.effect)}</div>`}
       ${confirm !== null && html`
@@ -207,6 +207,9 @@ export function action(name, label, { of, kind, refusal } = {}) {
   const reason = session.isReadOnly ? 'This console is read-only.' : refusal;
   return html`<button type="button" class=${kind} disabled=${Boolean(reason)} title=${reason} onClick=${() => go(hereWith({ do: name, of }))}>${label}</button>`;
 }
+
+/** @type {(denied: string[]|undefined, operation: string) => {refusal?: string}} The options of a button that needs an ACL. */
+export const needs = (denied, operation) => (denied?.includes(operation) ? { refusal: `You lack the ${operation} permission.` } : {});
 
 /** @type {(name: string, label: string, of: string|number) => View} */
 export const rowAction = (name, label, of) => action(name, label, { of, kind: 'quiet' });

@@ -43,7 +43,7 @@ export const badge = (text, tone = 'plain') => html`<span class="badge ${tone}">
 /** @type {Record<string, Tone>} */
 const TONES = {
   Stable: 'ok', Running: 'ok', Up: 'ok', Allow: 'ok', Failed: 'problem', Error: 'problem', Down: 'problem', Deny: 'problem', Stalled: 'problem', Hanging: 'problem',
-  Done: 'ok', Blocked: 'problem', Misconfigured: 'problem', Advising: 'warning', Abandoned: 'warning',
+  Done: 'ok', Blocked: 'problem', Misconfigured: 'problem', Abandoned: 'warning',
   'Preparing rebalance': 'warning', 'Completing rebalance': 'warning', 'Not ready': 'warning', Unassigned: 'warning', Restarting: 'warning', Paused: 'warning',
 };
 
@@ -75,6 +75,13 @@ export function copyButton(label, text) {
 }
 
 export const command = (/** @type {string} */ text) => html`<div class="command"><pre tabindex="0">${text}</pre>${copyButton('Copy the command', text)}</div>`;
+
+/** @type {(advice: string, commands?: string[]) => View} Shows each quoted command as code that can be copied. */
+export function withCommands(advice, [first, ...others] = []) {
+  const at = first ? advice.indexOf(`'${first}'`) : -1;
+  if (at < 0) return advice;
+  return html`${advice.slice(0, at)}<code>${first}</code>${copyButton('Copy the command', first)}${withCommands(advice.slice(at + first.length + 2), others)}`;
+}
 
 /** @type {(label: string, choices: Record<string, string>, value: string, take: (value: string) => void) => View} */
 export const select = (label, choices, value, take) => html`

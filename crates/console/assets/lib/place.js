@@ -47,7 +47,9 @@ export function go(address, replaces = false) {
 }
 
 /** @param {import('../api.js').Link} link */
-export const linkTo = ({ page, name }) =>
-  href(page === 'brokers' || page === 'transactions' ? [page] : [page === 'subject' ? 'schemas' : `${page}s`, name]);
+export function linkTo({ page, name }) {
+  if (page === 'query') return href(['sql'], { sql: `EXPLAIN ${name};` });
+  return href(page === 'brokers' || page === 'transactions' ? [page] : [page === 'subject' ? 'schemas' : `${page}s`, name]);
+}
 
 addEventListener('hashchange', () => emit('moved'));

@@ -4,7 +4,7 @@ import { useLayoutEffect, useRef } from 'preact/hooks';
 
 /** @type {import('../api.js').Session} */
 export const session = {
-  login: 'token', isLoggedIn: false, user: null, cluster: '', clusters: [], bootstrap: '', version: '', isReadOnly: false,
+  login: 'token', isLoggedIn: false, user: null, cluster: '', clusters: [], bootstrap: '', cliFlags: null, version: '', isReadOnly: false,
   allowsConnectors: false, services: { registry: false, connect: false, sql: false },
 };
 

@@ -95,8 +95,8 @@ export function Brokers() {
         ]), faint(`Epoch ${quorum.epoch}`))}
         ${features.length > 0 && section('Features', table('Features', features, [
           ['Feature', (it) => it.name, 'mono main'],
-          ['Level', (it) => it.level ?? UNKNOWN, 'number'],
-          ['Supported', (it) => faint(`${it.min}–${it.max}`), 'number'],
+          ['Level', (it) => it.releases[0] ?? it.level ?? UNKNOWN, 'number'],
+          ['Supported', (it) => faint(`${it.releases[1] ?? it.min} to ${it.releases[2] ?? it.max}`), 'number wide'],
         ]))}
       </div>`)}
     ${dialogs({ elect: () => elect(), move: () => move(), cancel })}`;

@@ -16,25 +16,41 @@ import { listTable, pagedTable, paging, searchBar, table } from '../lib/table.js
 const SOURCE_TABS = { tasks: 'Tasks', ledger: 'Ledger', config: 'Config', offsets: 'Offsets' };
 const TABS = { ...SOURCE_TABS, 'dead-letters': 'Dead letters' };
 const LOCKED = 'Connectors can access files and hosts, so changing them requires --allow-connectors, or ui.allow.connectors=true with ottla serve.';
+/** An older measurement is shown with its age. */
+const STALE_MS = 20_000;
 
 const refusal = () => (session.allowsConnectors ? undefined : LOCKED);
 const shortClass = (/** @type {string} */ it) => it.slice(it.lastIndexOf('.') + 1);
 const classOf = (/** @type {api.ConnectorRow} */ it) => html`${shortClass(it.class)}${it.isJar && html` ${badge('jar')}`}`;
-const stateOf = (/** @type {api.ConnectorRow} */ it) => state(it.tasks.some((task) => task.state === 'FAILED') ? 'FAILED' : it.state);
 const running = (/** @type {api.ConnectorRow} */ it) => `${it.tasks.filter((task) => task.state === 'RUNNING').length} of ${it.tasks.length}`;
-const behind = (/** @type {api.ConnectorRow} */ it) => (it.type === 'source' ? millis(it.delayMs ?? ofTasks(it, 'behindMs', Math.max)) : seconds(it.lagSeconds));
 const commitTime = (/** @type {number|null} */ it) => (it === null ? UNKNOWN : moment(it));
 
-/** @type {(row: api.ConnectorRow, name: 'recordAgeMs'|'behindMs', pick: (...all: number[]) => number) => number|null} */
+/** @param {api.ConnectorRow} it */
+function stateOf(it) {
+  if (it.tasks.some((task) => task.state === 'FAILED')) return state('FAILED');
+  return it.isDegraded && it.state === 'RUNNING' ? badge('Running, recent error', 'warning') : state(it.state);
+}
+
+/** @type {(delay: number|null, age: number|null) => import('../lib/html.js').View} */
+const measured = (delay, age) => ((age ?? 0) > STALE_MS ? faint(`was ${millis(delay)}, ${millis(age)} ago`) : millis(delay));
+
+/** @param {api.ConnectorRow} it */
+function behind(it) {
+  if (it.type !== 'source') return seconds(it.lagSeconds);
+  const delay = ofTasks(it, 'behindMs', Math.max);
+  return it.delayMs === null ? measured(delay, ofTasks(it, 'behindAgeMs', Math.max)) : millis(Math.max(it.delayMs, delay ?? 0));
+}
+
+/** @type {(row: api.ConnectorRow, name: 'recordAgeMs'|'behindMs'|'behindAgeMs', pick: (...all: number[]) => number) => number|null} */
 function ofTasks(row, name, pick) {
   const known = row.tasks.flatMap((task) => task.progress[name] ?? []);
   return known.length === 0 ? null : pick(...known);
 }
 
-/** @type {(row: api.ConnectorRow) => [string, string][]} Only a sink has lag, and only a mirror has heartbeats. */
+/** @type {(row: api.ConnectorRow) => [string, import('../lib/html.js').View][]} Only a sink has lag, and only a mirror has heartbeats. */
 function delays(row) {
   if (row.type !== 'source') return [['Lag', count(row.lag)], ['Behind', behind(row)]];
-  return row.delayMs === null ? [] : [['Age of the last heartbeat', behind(row)]];
+  return row.delayMs === null ? [['Behind', behind(row)]] : [['Behind', behind(row)], ['Age of the last heartbeat', millis(row.delayMs)]];
 }
 
 /** @param {api.ConnectorChanges} request */
@@ -56,21 +72,46 @@ function Keys({ plugin }) {
     </details>`;
 }
 
+const isJson = (/** @type {string} */ config) => config.trim().startsWith('{');
+
+/** @type {(text: string) => Record<string, string|null>} Reads lines, or JSON as the REST API takes it: a config, or a name and a config. */
+function configOf(text) {
+  if (!isJson(text)) return Object.fromEntries(pairs(text));
+  let json;
+  try {
+    json = api.parsePasted(text.trim());
+  } catch {
+    throw mistake('The config is not valid JSON.', 'Check its quotes and commas, and remove any comments.');
+  }
+  const { name, config, ...others } = json.config instanceof Object ? json : { config: json };
+  const ignored = Object.keys(others).find((it) => it !== 'tasks' && it !== 'type');
+  if (ignored) throw mistake(`The console does not support '${ignored}' beside the config.`, 'Remove it, or use the REST API.');
+  return Object.fromEntries(Object.entries({ ...config, ...(name && { name }) }).map(([key, value]) => {
+    if (value instanceof Object) throw mistake(`The value of '${key}' must be text.`, 'Separate the items of a list with commas.');
+    return [key, value === null ? null : String(value)];
+  }));
+}
+
 function Create() {
   const { data, problem } = useLoad(api.plugins, {}, true);
   if (!data) return failure(problem);
   const plugins = data.rows.filter((it) => it.type === 'source' || it.type === 'sink');
+  const needsClass = (/** @type {Record<string, string>} */ it) => !it.config.includes('connector.class');
   return change(api.configureConnector, {
     title: 'Create a connector',
     verb: 'Create',
     fields: [
-      { name: 'connector', label: 'Name', isHalf: true },
-      { name: 'plugin', label: 'Class', choices: Object.fromEntries(plugins.map((it) => [it.class, shortClass(it.class)])), isHalf: true },
-      { name: 'config', label: 'Config', type: 'area', example: 'topics=orders', hint: 'One name=value per line.', isOptional: true },
+      { name: 'connector', label: 'Name', example: 'As in the config', isOptional: true, isHalf: true },
+      { name: 'plugin', label: 'Class', choices: Object.fromEntries(plugins.map((it) => [it.class, shortClass(it.class)])), isHalf: true, when: needsClass },
+      { name: 'config', label: 'Config', type: 'area', example: 'topics=orders', hint: 'JSON, or one name=value per line.', isOptional: true },
     ],
-    help: ({ plugin }) => h(Keys, { plugin, key: plugin }),
-    request: async ({ connector, plugin, config }) =>
-      ({ ...(await validated({ connector, changes: { 'connector.class': plugin, ...Object.fromEntries(pairs(config)) } })), isNew: true }),
+    help: (it) => needsClass(it) && h(Keys, { plugin: it.plugin, key: it.plugin }),
+    async request(it) {
+      const { name, ...config } = configOf(it.config);
+      const connector = it.connector || name;
+      if (!connector) throw mistake('The connector needs a name.');
+      return { ...(await validated({ connector, changes: { 'connector.class': it.plugin, ...config } })), isNew: true };
+    },
     next: (it) => href(['connectors', it.connector]),
   });
 }
@@ -137,7 +178,7 @@ const tasksTab = ({ connector: { tasks, type }, topics, group }) => html`
     ['Task', (it) => it.id],
     ['State', (it) => html`${state(it.state)}${it.progress.heldPartitions > 0 && html`<div class="faint">${counted(it.progress.heldPartitions, 'partition')} held back</div>`}`],
     ['Worker', (it) => it.worker, 'mono main'],
-    [type === 'source' ? 'Behind' : 'Lag', (it) => (type === 'source' ? millis(it.progress.behindMs) : count(it.progress.lag)), 'number wide'],
+    [type === 'source' ? 'Behind' : 'Lag', (it) => (type === 'source' ? measured(it.progress.behindMs, it.progress.behindAgeMs) : count(it.progress.lag)), 'number wide'],
     ['Age of last record', (it) => millis(it.progress.recordAgeMs), 'number wide'],
     ['Last commit', (it) => commitTime(it.progress.commitTimeMs), 'mono wide'],
     ['Actions', (it) => rowAction('restart', 'Restart task', it.id), 'end'],
@@ -155,6 +196,7 @@ const ledgerTab = ({ connector, ledger, snapshots }) => html`
     ['Count', (it) => count(it.count), 'number'],
     ['First', (it) => sighting(it.first), 'mono wrap wide'],
     ['Last', (it) => sighting(it.last), 'mono wrap wide'],
+    ['Actions', (it) => rowAction('clear', 'Clear', it.table), 'end'],
   ])}
   ${snapshots.length > 0 && section('Snapshots', pagedTable('Snapshots', snapshots, [
     ['Table', (it) => html`${it.table}${it.error !== null && html`<div class="faint">${it.error}</div>`}`, 'mono main'],
@@ -229,6 +271,7 @@ export function Connector({ name, tab }) {
       ${dialogs({
         pause: control('pause'), resume: control('resume'), stop: control('stop'), restart: control('restart'), delete: control('delete'),
         edit: () => edit(it),
+        clear: (table) => change(api.clearLedger, { title: "Clear a table's entries", verb: 'Clear', isDangerous: true, request: () => ({ connector: name, table }) }),
         replay: () => change(api.replay, { title: 'Resend dead-letter records', verb: 'Resend', request: () => ({ connector: name }) }),
       })}`)}`;
 }

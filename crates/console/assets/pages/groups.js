@@ -2,7 +2,7 @@
 
 import { h } from 'preact';
 import * as api from '../api.js';
-import { action, change, dialogs, wholes } from '../lib/change.js';
+import { action, change, dialogs, needs, wholes } from '../lib/change.js';
 import { chart, SECOND_STEPS, trend } from '../lib/chart.js';
 import { compact, count, counted, moment, rate, seconds, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
@@ -155,7 +155,11 @@ function reset({ group: { name, type } }) {
 export function Group({ name, tab }) {
   const load = useLoad(api.group, { group: name });
   const current = Object.hasOwn(TABS, tab) ? tab : 'lag';
-  const actions = html`${action('delete', 'Delete group')}${action('reset', 'Reset offsets', { kind: 'primary' })}`;
+  const [toDelete, toRead] = ['DELETE', 'READ'].map((it) => needs(load.data?.denied, it));
+  const topics = [...new Set(load.data?.offsets.filter((it) => it.committed !== null).map((it) => it.topic))];
+  const actions = html`
+    ${action('delete', 'Delete group', toDelete)}${topics.length > 0 && action('delete-offsets', 'Delete offsets', toDelete)}
+    ${action('reset', 'Reset offsets', { kind: 'primary', ...toRead })}`;
   return html`
     ${heading(html`${name || '(no name)'}${load.data && stateOf(load.data.group)}`, load.data && actions, 'Groups')}
     ${loaded(load, (it) => html`
@@ -168,6 +172,9 @@ export function Group({ name, tab }) {
       <div key=${current}>${current === 'lag' ? lagTab(it) : current === 'members' ? membersTab(it) : h(Configs, { resource: 'group', name })}</div>
       ${dialogs({
         reset: () => reset(it),
+        'delete-offsets': () => change(api.deleteOffsets, {
+          title: "Delete a topic's offsets", verb: 'Delete', fields: [{ name: 'topic', label: 'Topic', choices: topics }], request: ({ topic }) => ({ group: name, topic }),
+        }),
         delete: () => change(api.deleteGroup, { title: 'Delete the group', verb: 'Delete', request: () => ({ group: name }), next: () => href(['groups']) }),
       })}`)}`;
 }

@@ -6,12 +6,14 @@ import { bytes, compact, count, counted, rate, seconds, words } from '../lib/for
 import { html } from '../lib/html.js';
 import { icon } from '../lib/icons.js';
 import { useLoad } from '../lib/load.js';
-import { empty, faint, figures, heading, link, loaded, note, section } from '../lib/parts.js';
+import { empty, faint, figures, heading, link, loaded, note, section, withCommands } from '../lib/parts.js';
 import { linkTo } from '../lib/place.js';
 import { table } from '../lib/table.js';
 import { noTopics, topicSize } from './topics.js';
 
 /** @typedef {Awaited<ReturnType<typeof api.overview>>} Answer */
+
+const isDenied = (/** @type {api.Check} */ it) => it.notChecked.length > 0 && it.notChecked.every((why) => why.startsWith('this user lacks'));
 
 /** @param {Answer} answer */
 function diagnosis({ checks, status, stale, isPartial }) {
@@ -25,14 +27,19 @@ function diagnosis({ checks, status, stale, isPartial }) {
   if (problems.length > 0) [tone, verdict] = ['problem', `${counted(problems.length, 'problem')} ${problems.length === 1 ? 'needs' : 'need'} attention`];
   if (stale) [tone, verdict] = ['problem', 'The state of the cluster is unknown'];
   const links = (/** @type {api.Finding} */ it) => it.links.map((to) => html` <a class="chip" href=${linkTo(to)}>${to.page === 'broker' ? `Broker ${to.name}` : to.name || words(to.page)}</a>`);
+  const denied = checks.filter(isDenied);
   return html`
     <section class="diagnosis">
       <h2 class=${tone}><span class="seal">${icon(tone)}</span>${verdict}</h2>
-      ${[...problems, ...warnings].map((it) => note(it.severity, it.message, html`${it.advice}${links(it)}`))}
+      ${[...problems, ...warnings].map((it) => note(it.severity, it.message, html`${withCommands(it.advice, it.commands)}${links(it)}`))}
       <ul class="checks">
-        ${checks.filter((it) => it.status !== 'n/a' && !(stale && it.status === 'ok') && (it.findings.length === 0 || it.notChecked.length > 0)).map((it) => html`
+        ${checks.filter((it) => it.status !== 'n/a' && !isDenied(it) && !(stale && it.status === 'ok') && (it.findings.length === 0 || it.notChecked.length > 0)).map((it) => html`
           <li class=${it.status}>${icon(it.status)}<span><strong>${words(it.name)}</strong> ${faint([it.summary, ...it.notChecked].filter(Boolean).join(' '))}</span></li>`)}
       </ul>
+      ${denied.length > 0 && html`
+        <details><summary>Not checked with your permissions: ${denied.map((it) => it.name).join(', ')}</summary>
+          ${denied.map((it) => html`<p class="faint">${words(it.name)}: ${it.notChecked.join('; ')}</p>`)}
+        </details>`}
     </section>`;
 }
 

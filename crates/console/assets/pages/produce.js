@@ -4,22 +4,31 @@ import { h } from 'preact';
 import * as api from '../api.js';
 import { change, maybeWhole, mistake, pairs } from '../lib/change.js';
 import { html } from '../lib/html.js';
-import { useLoad } from '../lib/load.js';
+import { useLoad, useWork } from '../lib/load.js';
+import { failure } from '../lib/parts.js';
 import { session } from '../lib/state.js';
 import { formats, FORMATS } from './formats.js';
+import { storedProto } from './proto.js';
 
 /** @typedef {import('../lib/change.js').Field} Field */
 
+const PARTS = /** @type {const} */ (['key', 'value']);
 /** A longer header is shortened in its line. */
 const HEADER_CHARACTERS = 200;
 
-/** @type {(text: string, as: string) => api.Input|null} */
-const input = (text, as) => (as === 'null' ? null : { text, as });
+/** @type {(part: 'key'|'value', values: Record<string, string>, type?: api.RecordType) => api.Input|null} */
+function input(part, values, type) {
+  const [text, as] = [values[part], values[`${part}As`]];
+  if (as === 'null' || (part === 'key' && text === '')) return null;
+  return { text, as, ...(as === 'schema' && type), ...(as === 'protobuf' && { proto: storedProto(part) }) };
+}
 
-/** @type {(part: 'key'|'value', draft: Required<api.Input>) => Field[]} */
+/** @type {(part: 'key'|'value', draft: api.Input) => Field[]} */
 function partFields(part, { text, as }) {
-  const { auto: _, ...plain } = FORMATS;
-  const choices = { ...plain, ...(session.services.registry && { schema: 'JSON, by its schema' }) };
+  const { auto: _, protobuf: __, ...plain } = FORMATS;
+  const choices = {
+    ...plain, json: 'JSON, compact', ...(session.services.registry && { schema: 'JSON, by its schema' }), ...(storedProto(part) && { protobuf: 'JSON, by your .proto file' }),
+  };
   if (part === 'key') {
     return [
       { name: 'key', label: 'Key', value: text, example: 'None', isOptional: true, isHalf: true },
@@ -32,6 +41,22 @@ function partFields(part, { text, as }) {
   ];
 }
 
+/** @type {(part: 'key'|'value', types: api.RecordType[]) => Field} Its value is an index into `types`. */
+const typeField = (part, types) => ({
+  name: `${part}Type`, label: part === 'key' ? 'Key schema' : 'Value schema', isHalf: part === 'value', when: (it) => it[`${part}As`] === 'schema' && types.length > 0,
+  choices: Object.fromEntries(types.map(({ subject, message }, at) => [at, message ? `${message} (${subject})` : subject])),
+});
+
+/** @param {{part: string, type: api.RecordType, take: (text: string) => void}} props */
+function Sample({ part, type, take }) {
+  const work = useWork();
+  const fill = () => work.start(async (signal) => {
+    const { text } = await api.sample(type, signal);
+    take(part === 'key' ? text.replace(/\n */g, '') : text);
+  });
+  return html`<div><button type="button" class="quiet" disabled=${work.isRunning} onClick=${fill}>Fill in a sample ${part}</button>${failure(work.problem)}</div>`;
+}
+
 /**
  * The form begins with the topic's schemas, or else with the formats in which its records are shown.
  * If the registry cannot be asked, the preview says so.
@@ -40,20 +65,29 @@ function partFields(part, { text, as }) {
 function Produce({ topic }) {
   const { data, problem } = useLoad(api.topicSubjects, { topic }, true);
   if (!data && !problem) return null;
-  const { keyFormat, valueFormat } = formats();
-  /** @type {(subject: string|null|undefined, shown: api.Format) => Required<api.Input>} */
-  const blank = (subject, shown) => ({ text: '', as: subject ? 'schema' : shown === 'auto' ? 'text' : shown });
+  const types = { key: data?.keyTypes ?? [], value: data?.valueTypes ?? [] };
+  /** @type {(part: 'key'|'value', values: Record<string, string>) => api.RecordType|undefined} */
+  const chosen = (part, values) => (values[`${part}As`] === 'schema' ? types[part][Number(values[`${part}Type`])] : undefined);
+  /** @param {'key'|'value'} part */
+  function fields(part) {
+    const shown = formats()[`${part}Format`];
+    const plain = shown === 'auto' ? 'text' : shown === 'protobuf' && !storedProto(part) ? 'hex' : shown;
+    return [...partFields(part, { text: '', as: types[part].length > 0 ? 'schema' : plain }), typeField(part, types[part])];
+  }
   return change(api.produce, {
     title: 'Produce a record',
     verb: 'Produce',
     fields: [
-      ...partFields('key', blank(data?.key, keyFormat)),
-      ...partFields('value', blank(data?.value, valueFormat)),
+      ...PARTS.flatMap(fields),
       { name: 'partition', label: 'Partition', example: 'Chosen by key', isOptional: true, isHalf: true },
       { name: 'headers', label: 'Headers', type: 'area', hint: 'One name=value per line.', isOptional: true },
     ],
+    help: (it, set) => PARTS.map((part) => {
+      const type = chosen(part, it);
+      return type && h(Sample, { part, type, take: set(part), key: part });
+    }),
     request: (it) => ({
-      topic, partition: maybeWhole(it.partition), key: it.key === '' ? null : input(it.key, it.keyAs), value: input(it.value, it.valueAs),
+      topic, partition: maybeWhole(it.partition), key: input('key', it, chosen('key', it)), value: input('value', it, chosen('value', it)),
       headers: pairs(it.headers).map(([name, value]) => ({ name, value })),
     }),
   });
@@ -121,8 +155,8 @@ export function resend(place, record, { key, value, hasAllHeaders }) {
       const isChanged = (/** @type {string[]} */ ...names) => fields.some((field) => names.includes(field.name) && it[field.name] !== field.value);
       return {
         ...place, to: it.to.trim() === place.topic ? undefined : it.to.trim(), keepsBytes: it.encodes === '',
-        key: isChanged('key', 'keyAs') ? input(it.key, it.key === '' ? 'null' : it.keyAs) : undefined,
-        value: isChanged('value', 'valueAs') ? input(it.value, it.valueAs) : undefined,
+        key: isChanged('key', 'keyAs') ? input('key', it) : undefined,
+        value: isChanged('value', 'valueAs') ? input('value', it) : undefined,
         headers: isChanged('headers') ? headers(it.headers) : undefined,
       };
     },

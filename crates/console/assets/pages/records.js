@@ -15,6 +15,7 @@ import { session, useEvent } from '../lib/state.js';
 import { firstRow, PAGE_ROWS, pagedTable, pager } from '../lib/table.js';
 import { Export } from './export.js';
 import { formatChoices, formatHints, formats } from './formats.js';
+import { ProtoDialog } from './proto.js';
 import { recordBadges, RecordPanel } from './record.js';
 import { generateCommand } from './topics.js';
 
@@ -227,6 +228,7 @@ export function Records({ topic, partitions }) {
         <div>${h(Results, { topic, key: JSON.stringify([scanOf(topic), firstRow()]) })}</div>
         ${at && h(RecordPanel, { key: at[0], place: { topic, partition: Number(at[1]), offset: at[2] }, close })}
       </div>
+      ${dialogs({ proto: (of) => h(ProtoDialog, { topic, part: of === 'key' ? 'key' : 'value' }) })}
       ${canExport() && dialogs({ export: () => h(Export, { scan: scanOf(topic) }) })}
     </div>`;
 }

@@ -2,7 +2,7 @@
 
 import { h } from 'preact';
 import * as api from '../api.js';
-import { action, change, dialogs, maybeWhole, rowAction, whole } from '../lib/change.js';
+import { action, change, dialogs, maybeWhole, needs, rowAction, whole } from '../lib/change.js';
 import { chart, share } from '../lib/chart.js';
 import { bytes, compact, count, moment, rate, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
@@ -23,8 +23,10 @@ import { retention, topicBadges } from './topics.js';
 const TABS = { records: 'Records', partitions: 'Partitions', groups: 'Groups', configs: 'Configs', producers: 'Producers', acls: 'ACLs' };
 /** From here on, the largest partition is worth a remark. */
 const SKEWED = 2;
+/** The skew of a smaller topic does not matter. */
+const MIN_SKEWED_BYTES = 100 * 2 ** 20;
 /** @type {import('../lib/table.js').Column<api.Partition>[]} */
-const TIER_COLUMNS = [['In the bucket', (it) => bytes(it.remoteBytes), 'number wide'], ['Records to upload', (it) => count(it.pending), 'number wide']];
+const TIER_COLUMNS = [['In the bucket', (it) => bytes(it.remoteBytes), 'number wide'], ['To upload', (it) => count(it.pending), 'number wide']];
 
 /** @type {(topic: api.TopicRow) => [string, string, string?][]} */
 const sizeFigures = (it) => (it.isTiered
@@ -32,7 +34,8 @@ const sizeFigures = (it) => (it.isTiered
   : [['Size', bytes(it.bytes)]]);
 
 /** @param {Answer} answer */
-function partitionsTab({ topic: { name, records, isTiered }, partitions, skew, history }) {
+function partitionsTab({ topic, partitions, skew, history, denied }) {
+  const { name, records, isTiered } = topic;
   const size = (/** @type {api.Partition} */ { start, end }) => (start === null || end === null ? null : BigInt(end) - BigInt(start));
   const largest = partitions.reduce((most, it) => ((size(it) ?? 0n) > most ? size(it) ?? 0n : most), 1n);
   const replicas = (/** @type {api.Partition} */ it) =>
@@ -40,7 +43,7 @@ function partitionsTab({ topic: { name, records, isTiered }, partitions, skew, h
   const mayElect = (/** @type {api.Partition} */ { leader, replicas: [preferred], isr }) => leader === null || (leader !== preferred && isr.includes(preferred));
   return html`
     ${chart({ label: 'Records per second', times: history.times, values: history.rates, format: compact })}
-    ${skew !== null && skew >= SKEWED && BigInt(records ?? 0) >= 1000n &&
+    ${skew !== null && skew >= SKEWED && BigInt(records ?? 0) >= 1000n && (topic.bytes ?? 0) + (topic.remoteBytes ?? 0) >= MIN_SKEWED_BYTES &&
       note('warning', `The largest partition has ${skew.toFixed(1)} times as many records as the average.`, 'Its consumer gets more load than the others. Look for a hot key.')}
     ${section('Partitions', pagedTable('Partitions', partitions, [
       ['Partition', (it) => html`<a class="name" href=${href(['topics', name], { partition: it.partition })}>${it.partition}</a>`],
@@ -52,7 +55,7 @@ function partitionsTab({ topic: { name, records, isTiered }, partitions, skew, h
       [isTiered ? 'On disk' : 'Size', (it) => bytes(it.bytes), 'number wide'],
       ...(isTiered ? TIER_COLUMNS : []),
       ['Actions', (it) => html`${mayElect(it) && rowAction('elect', 'Elect', it.partition)}${rowAction('move', 'Move', it.partition)}`, 'end'],
-    ]), action('grow', 'Add partitions'))}`;
+    ]), action('grow', 'Add partitions', needs(denied, 'ALTER')))}`;
 }
 
 /** @param {{topic: string}} props */
@@ -107,9 +110,11 @@ export function Topic({ name, tab }) {
     if (current === 'acls') return h(Acls, { topic: name });
     return it.groups.length === 0 ? empty('No group reads this topic', 'A group appears here when it commits an offset.') : pagedTable('Groups', it.groups, groupColumns(false));
   };
+  const [toDelete, toWrite] = ['DELETE', 'WRITE'].map((it) => needs(load.data?.denied, it));
   const actions = html`
     <a class="button" href=${href(['sql'], { sql: load.data?.query })}>Query</a>
-    ${action('truncate', 'Delete records')}${action('delete', 'Delete topic')}${action('import', 'Import')}${action('produce', 'Produce', { kind: 'primary' })}`;
+    ${action('truncate', 'Delete records', toDelete)}${action('delete', 'Delete topic', toDelete)}
+    ${action('import', 'Import', toWrite)}${action('produce', 'Produce', { kind: 'primary', ...toWrite })}`;
   return html`
     ${heading(html`${name}${load.data && topicBadges(load.data.topic)}`, load.data && actions, 'Topics')}
     ${loaded(load, (it) => html`

@@ -15,8 +15,7 @@ const shellWord = (/** @type {string} */ it) => (/^[\w.,:-]+$/.test(it) ? it : `
 
 /** @param {string} topic The command names this cluster, so that it cannot fill the user's default one. */
 export function generateCommand(topic) {
-  const cluster = session.cluster === session.bootstrap ? '--bootstrap-server' : '--profile';
-  return command(`ottla produce ${shellWord(topic)} --create --generate users --count 100 ${cluster} ${shellWord(session.cluster)}`);
+  return command(`ottla produce ${shellWord(topic)} --create --generate users --count 100${session.cliFlags}`);
 }
 
 export const noTopics = () => empty(

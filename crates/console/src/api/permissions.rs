@@ -29,8 +29,10 @@ pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
         ..Default::default()
     };
     let allowed = async {
+        let connection = call.admin().await.ok()?.cluster().any_connection().await.ok()?;
         // Later versions lack the operations on the cluster, whose administrator may delete any topic.
-        let response = call.admin().await.ok()?.cluster().any_connection().await.ok()?.send_at(&request, 10).await.ok()?;
+        let response =
+            connection.send_at(&request, connection.version_of::<MetadataRequest>().ok().filter(|it| *it >= 8)?.min(10)).await.ok()?;
         let is_admin = response.cluster_authorized_operations & (1 << Alter.code()) != 0;
         Some(response.topics.first()?.topic_authorized_operations | (i32::from(is_admin) << Delete.code()))
     };
@@ -43,7 +45,8 @@ pub(super) async fn denied_on_group(call: &ApiCall, name: &str) -> Value {
         let cluster = call.admin().await.ok()?.cluster();
         let connection = cluster.connection(cluster.coordinator(CoordinatorKind::Group, name).await.ok()?, Use::General).await.ok()?;
         // Later versions answer only for classic groups.
-        Some(connection.send_at(&request, 5).await.ok()?.groups.first()?.authorized_operations)
+        let version = connection.version_of::<DescribeGroupsRequest>().ok().filter(|it| *it >= 3)?.min(5);
+        Some(connection.send_at(&request, version).await.ok()?.groups.first()?.authorized_operations)
     };
     denied(&[Read, Delete], allowed).await
 }

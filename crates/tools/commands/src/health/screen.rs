@@ -91,7 +91,8 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room:
     for (mut status, text) in texts {
         let mut text = printable(&text).to_string();
         for command in check.findings.iter().flat_map(|finding| &finding.commands).filter(|_| detail.lines == UNLIMITED) {
-            text = text.replace(command, &command.replace(' ', UNBREAKABLE_SPACE));
+            let quoted = format!("'{command}'");
+            text = text.replace(&quoted, &quoted.replace(' ', UNBREAKABLE_SPACE));
         }
         let mut parts = wrap_words(&text, room);
         if parts.len() > detail.lines {

@@ -334,7 +334,9 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
     facts.topics = vec![topic("t", &[(ALL_NODES, ALL_NODES); 6])];
     let mut report = checks::check_cluster(&facts);
     assert_eq!(messages(&report), ["3 brokers far from the mean of 2 leaders: 1 (6), 2 (0), 3 (0)"]);
-    assert!(report.checks[7].findings[0].advice.contains("rebalance --leaders-only"));
+    report.complete_advice(" --bootstrap-server kafka:9092");
+    let screen = screen::lines(&report, Some(80), false).join("\n");
+    assert!(screen.contains("'ottla cluster rebalance --leaders-only --bootstrap-server kafka:9092'"), "{screen}");
     report.count_warnings_as_problems();
     assert_eq!((report.status(), report.obstacle()), (Status::Warning, None));
 
