@@ -25,13 +25,18 @@ fn text(bytes: &[u8], format: Format) -> String {
     }
 }
 
+/// Quotes text. A negative number is not a formula, so it needs no apostrophe.
+fn cell(text: &str) -> String {
+    if text.trim() == text && text.parse::<serde_json::Number>().is_ok() { format!("\"{text}\"") } else { quote_csv_text(text) }
+}
+
 /// Formats a CSV line. A null key or value is an empty cell, and an empty one is `""`.
 pub(crate) fn line(record: &PrintableRecord<'_>, formats: Formats) -> String {
     let [key, value] = [(record.key, 0), (record.value, 1)].map(|(bytes, at)| match (bytes, record.shown[at]) {
         (None, _) => String::new(),
-        (Some(bytes), DataFormat::Bytes) => quote_csv_text(&text(bytes, formats.parts[at])),
+        (Some(bytes), DataFormat::Bytes) => cell(&text(bytes, formats.parts[at])),
         (Some(json), DataFormat::Json(_)) => match serde_json::from_slice(json) {
-            Ok(Value::String(text)) => quote_csv_text(&text),
+            Ok(Value::String(text)) => cell(&text),
             Ok(Value::Number(_)) => String::from_utf8_lossy(json).into_owned(),
             _ => quote_csv_text(&String::from_utf8_lossy(json)),
         },
