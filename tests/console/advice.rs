@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Command;
 
 use ottla_tools::internal::complete_advice;
 use serde_json::{Value, json};
-use test_support::programs::{ottla, output_of};
+use test_support::programs::{directory, ottla, output_of};
 use test_support::wait::eventually;
 
-use crate::examples::admin_file;
+use crate::examples::{admin_file, read_password, record_schema};
 use crate::fixture::{Browser, Process};
 
 fn run(command: &str) -> String {
@@ -55,4 +56,29 @@ fn advice_reaches_the_secured_cluster_that_was_checked() {
     assert_eq!(browser.ask("brokers", json!({}))["balancer"]["commands"][0], command);
     assert!(run(&format!("ottla health --wait 1m {to}")).contains(&format!("'{command}'")), "{command}");
     assert!(!run(&command).contains("is paused"));
+}
+
+#[test]
+fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
+    let serve = Process::serve(&["--data", "data", "--secure", "--with", "all", "--override", "ui.allow.connectors=true"]);
+    serve.address("ui");
+    let file = admin_file(serve.folder.path()).expect("generated");
+    let home = file.parent().expect("a folder");
+    let mut browser = Browser::open(&serve, Some(&home.join("../../server/ca.pem")));
+    browser.log_in(&json!({"user": "admin", "password": read_password(&file)}));
+    let shell = |line: &str| {
+        output_of(Command::new("/bin/sh").args(["-c", line]).env_clear().env("PATH", directory()).env("HOME", home).current_dir(home))
+    };
+    shell("ottla profile create team --command-config client.properties --use");
+    browser.change("subject/register", record_schema(json!([])));
+    let sink = json!({"connector.class": "FileStreamSink", "topics": "t", "file": "out"});
+    for (route, mut request) in [
+        ("topic/create", json!({"topic": "t"})),
+        ("subject/level", json!({"subject": "typed-value", "level": "FULL"})),
+        ("connector/configure", json!({"connector": "sink", "isNew": true, "changes": sink})),
+        ("sql/execute", json!({"sql": "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');"})),
+    ] {
+        request["preview"] = true.into();
+        shell(browser.ask(route, request)["command"].as_str().expect("a command"));
+    }
 }

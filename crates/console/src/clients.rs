@@ -98,6 +98,13 @@ impl Clients {
         }
     }
 
+    /// Returns the flags that connect a command to a service. The credentials and the CA come from
+    /// the console's profile, or from a logged-in user's current profile.
+    pub(crate) fn service_flags(&self, name: &str, url: &str) -> String {
+        let profile = self.settings.profile.as_ref().filter(|_| self.login.is_none());
+        format!(" --{name} {}{}", shell_word(url), profile.map(|it| format!(" --profile {}", shell_word(it))).unwrap_or_default())
+    }
+
     /// Returns a user's clients if the brokers accept the password.
     pub(crate) async fn log_in(settings: &Arc<Settings>, login: &Credentials) -> Result<Clients> {
         let mut refusal = None;

@@ -47,8 +47,10 @@ fn connector_path(call: &ApiCall, below: &str) -> Result<String> {
 
 fn cli_command(call: &ApiCall, rest: &RestClient, words: &str) -> String {
     let own = call.clients().settings.connect.as_ref().and_then(|service| service.own_login.as_ref());
-    let user = call.clients().login.as_ref().or(own).map(|login| flag("user", &login.user) + " --password-file password");
-    format!("ottla connect {words}{}{}", flag("url", rest.url()), user.unwrap_or_default())
+    let user = own
+        .filter(|_| call.clients().login.is_none() && call.clients().settings.profile.is_none())
+        .map(|login| flag("user", &login.user) + " --password-file password");
+    format!("ottla connect {words}{}{}", call.clients().service_flags("url", rest.url()), user.unwrap_or_default())
 }
 
 /// Returns the age of the last heartbeat that a mirror has copied.

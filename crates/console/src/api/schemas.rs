@@ -62,9 +62,7 @@ pub(crate) async fn diff(call: &ApiCall) -> Result<Value> {
 }
 
 fn cli_command(call: &ApiCall, words: &str) -> Result<String> {
-    let user =
-        call.clients().login.as_ref().map(|login| flag("schema-registry-user", &login.user) + " --schema-registry-password-file password");
-    Ok(format!("ottla schemas {words}{}{}", flag("schema-registry", call.clients().registry()?.url()), user.unwrap_or_default()))
+    Ok(format!("ottla schemas {words}{}", call.clients().service_flags("schema-registry", &call.clients().registry()?.url().to_string())))
 }
 
 fn references(call: &ApiCall) -> Result<Vec<Reference>> {

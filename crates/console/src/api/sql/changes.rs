@@ -12,7 +12,7 @@ use crate::api::dependents;
 use crate::api::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty};
-use crate::plan::{ChangePlan, flag, pluralize};
+use crate::plan::{ChangePlan, pluralize};
 use crate::problem::{Cause, Result};
 
 pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
@@ -62,8 +62,8 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let write_access = call.clients().write_access(rest).await?;
     let shown: Vec<String> = statements.iter().map(|step| mask_url_passwords(&mask_secrets(&step.text))).collect();
     let setting = if call.flag("fromStart")? { "SET 'auto.offset.reset'='earliest'; " } else { "" };
-    let mut command = format!("ottla sql{} --execute {}", flag("url", rest.url()), shell_word(&format!("{setting}{}", shown.join(" "))));
-    command.extend(call.clients().login.as_ref().map(|login| flag("user", &login.user) + " --password-file password"));
+    let connection = call.clients().service_flags("url", rest.url());
+    let command = format!("ottla sql{connection} --execute {}", shell_word(&format!("{setting}{}", shown.join(" "))));
     // Log only the first words of each statement, because the rest may contain record data.
     let beginning = |text: &String| {
         let words = text.split(['(', '\'', ';']).next().unwrap_or_default().split_whitespace();
