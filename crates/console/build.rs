@@ -1,4 +1,4 @@
-//! Lists the files in `assets`, so that they are embedded in the executable.
+//! Embeds the files in `assets` in the executable.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,17 @@ fn files_below(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     Ok(())
 }
 
+/// Removes the type annotations, which browsers need not download. Line numbers stay the same.
+fn without_jsdoc(mut script: &str) -> String {
+    let mut code = String::new();
+    while let Some((before, (comment, after))) = script.split_once("/**").and_then(|(before, rest)| Some((before, rest.split_once("*/")?)))
+    {
+        code.extend([before].into_iter().chain(comment.matches('\n')));
+        script = after;
+    }
+    code + script
+}
+
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=assets");
     let mut files = Vec::new();
@@ -23,8 +34,9 @@ fn main() -> io::Result<()> {
     files.sort_unstable();
     let mut list = String::from("&[\n");
     for file in files {
-        let path = format!("/{}", file.display());
-        let _ = writeln!(list, "({:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {path:?}))),", &path["/assets/".len()..]);
+        let (name, text) = (&file.display().to_string()["assets/".len()..], fs::read_to_string(&file)?);
+        let text = if name.ends_with(".js") && !name.starts_with("vendor") { without_jsdoc(&text) } else { text };
+        let _ = writeln!(list, "({name:?}, {text:?}),");
     }
     fs::write(PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default()).join("assets.rs"), list + "]")
 }

@@ -18,7 +18,9 @@ for (const [name, version, , , file, sum] of listed) {
 }
 
 const served = readdirSync(assets, { recursive: true }).filter((it) => /\.(html|m?js|css|svg)$/.test(it));
-const bytes = served.reduce((sum, it) => sum + read(it).length, 0);
+// As in the console's build.rs, our scripts are served without their JSDoc.
+const asServed = (/** @type {string} */ name) => (/^(?!vendor).*\.js$/.test(name) ? String(read(name)).replace(/\/\*\*.*?\*\//gs, (it) => it.replace(/./g, '')) : read(name));
+const bytes = served.reduce((sum, it) => sum + Buffer.byteLength(asServed(it)), 0);
 assert.ok(bytes < MAX_BYTES, `the page has ${bytes} bytes`);
 
 const own = served.filter((it) => !it.startsWith('vendor')).map((it) => [it, String(read(it)).replace('http://www.w3.org/2000/svg', '')]);

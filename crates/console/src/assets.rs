@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
+const FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
 const MEDIA_TYPES: [(&str, &str); 5] = [
     (".html", "text/html; charset=utf-8"),
@@ -25,7 +25,7 @@ pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
         let is_below = name.split('/').all(|part| !part.is_empty() && !part.starts_with('.'));
         return is_below.then(|| std::fs::read(std::path::Path::new(&folder).join(name)).ok())?.map(|bytes| (*media_type, bytes.into()));
     }
-    FILES.iter().find(|(known, _)| *known == name).map(|(_, bytes)| (*media_type, Bytes::from_static(bytes)))
+    FILES.iter().find(|(known, _)| *known == name).map(|(_, text)| (*media_type, Bytes::from_static(text.as_bytes())))
 }
 
 /// Returns the Content Security Policy. The import map is the only inline script allowed.
