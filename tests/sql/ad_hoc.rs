@@ -48,7 +48,7 @@ fn records_outside_the_sample_decide_the_types_too() {
     assert_eq!((ran.code, ran.out.lines().count()), (Some(1), 20_000), "{}", ran.err);
     assert!(ran.err.contains("offset 15000") && ran.err.contains("N DOUBLE") && ran.err.contains("incomplete"), "{}", ran.err);
     let ran = place.ask("SELECT n / 2 h FROM t LIMIT 1");
-    assert!(ran.out == "{\"H\":0}\n" && ran.err.contains("only a part of t was read"), "{ran:?}");
+    assert!(ran.out == "{\"H\":0}\n" && ran.err.contains("N was inferred to be an integer"), "{ran:?}");
 }
 
 #[test]

@@ -12,6 +12,10 @@ use crate::json::{as_json, coerce};
 /// The maximum number of digits in an inferred integer.
 const MAX_DIGITS: u32 = 38;
 pub(crate) const DATE_LENGTH: usize = "2026-01-31".len();
+
+pub(crate) fn has_utc_offset(time: &str) -> bool {
+    time.bytes().skip(DATE_LENGTH).any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'))
+}
 /// The length of a decimal of about 1,000 digits.
 const MAX_BASE64_DECIMAL: usize = 560;
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
@@ -29,6 +33,8 @@ pub enum InferredType {
     Double,
     /// Strings that all parse as timestamps.
     Times,
+    /// Timestamps of which none has a UTC offset.
+    LocalTimes,
     /// Strings that are all dates without a time of day.
     Dates,
     /// The fallback, which holds any value.
@@ -84,7 +90,9 @@ impl InferredType {
             InferredType::BigInt => SqlType::BigInt,
             InferredType::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
             InferredType::Double => SqlType::Double,
-            InferredType::Unknown | InferredType::Times | InferredType::Dates | InferredType::Text(_) => SqlType::String,
+            InferredType::Unknown | InferredType::Times | InferredType::LocalTimes | InferredType::Dates | InferredType::Text(_) => {
+                SqlType::String
+            }
             InferredType::Array(item) => SqlType::array(item.sql_type()),
             InferredType::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
             InferredType::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
@@ -105,8 +113,8 @@ impl InferredType {
 
     /// Returns a type that holds the values of both. The fields of `self` come first.
     pub(crate) fn merge(self, other: InferredType) -> InferredType {
-        use InferredType::{Array, Boolean, Dates, Declared, Map, Struct, Text, Times, Unknown};
-        let is_time = |kind: &InferredType| matches!(kind, Dates | Times | Declared(SqlType::Date | SqlType::Timestamp));
+        use InferredType::{Array, Boolean, Dates, Declared, LocalTimes, Map, Struct, Text, Times, Unknown};
+        let is_time = |kind: &InferredType| matches!(kind, Dates | LocalTimes | Times | Declared(SqlType::Date | SqlType::Timestamp));
         match (self, other) {
             (kind, Unknown) | (Unknown, kind) => kind,
             (Array(own), Array(other)) => Array(own.merge(*other).into()),

@@ -43,5 +43,6 @@ pub use failure::{Failure, FailureCallback};
 pub use function::{Function, FunctionKind, Parameter, Variant};
 pub use limits::MAX_VALUE_BYTES;
 pub use memory::bytes_of;
+pub use scalar::json::parse_json_path;
 pub use settings::Settings;
 pub use time::{TimestampFormat, format_date, format_time, format_timestamp, parse_partial_timestamp, time_text};

@@ -45,7 +45,7 @@ pub(crate) fn from_sqlite(stored: ValueRef<'_>, ty: &Type) -> Value {
         (ValueRef::Integer(number), _) => from_integer(number, ty),
         (ValueRef::Real(number), Type::Double) => Value::Double(number),
         (ValueRef::Text(_), Type::Double) => Value::Double(f64::NAN),
-        (ValueRef::Text(text), Type::String | Type::TimeText | Type::DateText) => std::str::from_utf8(text).ok().into(),
+        (ValueRef::Text(text), Type::String | Type::TimeText(_)) => std::str::from_utf8(text).ok().into(),
         (ValueRef::Blob(bytes), Type::Bytes) => Value::Bytes(Bytes::copy_from_slice(bytes)),
         (ValueRef::Blob(key), _) => from_key(key, ty),
         _ => Value::Null,
@@ -166,7 +166,7 @@ impl<'a> KeyReader<'a> {
         }
         match ty {
             Type::Decimal { .. } => self.decimal().map(Value::from),
-            Type::String | Type::TimeText | Type::DateText => String::from_utf8(self.bytes()?).ok().map(Value::from),
+            Type::String | Type::TimeText(_) => String::from_utf8(self.bytes()?).ok().map(Value::from),
             Type::Bytes => Some(Value::Bytes(self.bytes()?.into())),
             Type::Array(item) => self.sequence(std::iter::repeat(&**item)).map(Value::array),
             Type::Struct(fields) => self.sequence(fields.iter().map(|(_, field)| field)).map(Value::structure),

@@ -7,17 +7,26 @@ use ottla_sql_language::ast::ComparisonOperator;
 use ottla_wire::internal::Collect;
 
 use crate::function::{Function, Outcome};
+use crate::origin::Origin;
 use crate::types::Type;
 
 /// A query-wide unique id for a column or lambda parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ColumnId(pub(crate) usize);
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Expr {
     pub(crate) kind: Kind,
     pub(crate) ty: Type,
     pub(crate) arguments: Vec<Expr>,
+    pub(crate) origin: Origin,
+}
+
+/// Ignores the origin, which does not affect the value.
+impl PartialEq for Expr {
+    fn eq(&self, other: &Expr) -> bool {
+        self.kind == other.kind && self.ty == other.ty && self.arguments == other.arguments
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -58,7 +67,7 @@ pub(crate) enum Iteration {
 
 impl Expr {
     pub(crate) fn new(kind: Kind, ty: Type, arguments: Vec<Expr>) -> Expr {
-        Expr { kind, ty, arguments }
+        Expr { origin: Origin::derive(&ty, &arguments), kind, ty, arguments }
     }
 
     pub(crate) fn column(id: ColumnId, ty: Type) -> Expr {
@@ -76,7 +85,7 @@ impl Expr {
             if !function.accepts_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(&values) }
         });
         match value {
-            Some(Ok(value)) => Expr::constant(value, ty),
+            Some(Ok(value)) => Expr { origin: Origin::derive(&ty, &arguments), ..Expr::constant(value, ty) },
             _ => Expr::new(Kind::Call(function), ty, arguments),
         }
     }

@@ -25,6 +25,7 @@ mod functions;
 mod limits;
 mod operators;
 mod ordering;
+mod origin;
 mod plan;
 mod planned;
 mod rewrite;
@@ -33,13 +34,14 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod types;
+mod warnings;
 
 pub use self::error::PlanError;
 pub use self::limits::Limits;
 pub use self::operators::is_time_text;
 pub use self::planned::{PlannedQuery, plan};
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
-pub use self::types::Type;
+pub use self::types::{TimeForm, Type};
 
 /// Returns all function names, including operators implemented as functions.
 pub fn function_names() -> Vec<String> {

@@ -1,5 +1,7 @@
 //! A query that is ready to run.
 
+use std::sync::Arc;
+
 use ottla_sql_functions::Settings;
 use ottla_sql_language::LogicalSchema;
 use ottla_sql_language::standard::Query;
@@ -12,6 +14,7 @@ use crate::plan::QueryPlan;
 use crate::rewrite::rewrite;
 use crate::run::{Pipeline, run};
 use crate::tables::{Host, Scan, Table};
+use crate::warnings::{WarningHost, Warnings};
 
 pub struct PlannedQuery {
     /// The result columns, with unique names.
@@ -20,13 +23,14 @@ pub struct PlannedQuery {
     pub has_star: bool,
     program: QueryPlan,
     scans: Vec<Scan>,
+    warnings: Arc<Warnings>,
 }
 
 /// Validates and plans a query over `tables`.
 pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<PlannedQuery, PlanError> {
-    let BoundQuery { mut program, schema, has_star } = bind(query, tables, settings)?;
+    let BoundQuery { mut program, schema, has_star, warnings } = bind(query, tables, settings)?;
     let scans = rewrite(&mut program, tables);
-    Ok(PlannedQuery { schema, has_star, program, scans })
+    Ok(PlannedQuery { schema, has_star, program, scans, warnings })
 }
 
 impl PlannedQuery {
@@ -47,6 +51,8 @@ impl PlannedQuery {
 
     /// Runs the query, blocking until all rows are emitted or the host stops it.
     pub fn run(&self, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
-        run(&self.program, host, limits)
+        let mut host = WarningHost { host, warnings: &self.warnings, sent: 0 };
+        run(&self.program, &mut host, limits)?;
+        host.flush()
     }
 }

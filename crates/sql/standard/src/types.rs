@@ -1,4 +1,4 @@
-//! The types of ad-hoc expressions: those of streaming queries, plus four more.
+//! The types of ad-hoc expressions: those of streaming queries, plus three more.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,9 +21,7 @@ pub enum Type {
     },
     String,
     /// An ISO 8601 string, which is printed verbatim but compared as a timestamp.
-    TimeText,
-    /// A `TimeText` that never has a time of day, so that its arithmetic counts days.
-    DateText,
+    TimeText(TimeForm),
     Bytes,
     Date,
     Time,
@@ -33,6 +31,15 @@ pub enum Type {
     Array(Arc<Type>),
     Map(Arc<Type>, Arc<Type>),
     Struct(Arc<[(Name, Type)]>),
+}
+
+/// The most that any of a column's time strings specifies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TimeForm {
+    Date,
+    /// A date and a time of day, without a UTC offset.
+    Local,
+    Instant,
 }
 
 impl Type {
@@ -49,11 +56,19 @@ impl Type {
     }
 
     pub fn is_text(&self) -> bool {
-        matches!(self, Type::String | Type::TimeText | Type::DateText)
+        matches!(self, Type::String | Type::TimeText(_))
+    }
+
+    pub(crate) fn is_date(&self) -> bool {
+        matches!(self, Type::Date | Type::TimeText(TimeForm::Date))
+    }
+
+    pub(crate) fn is_nested(&self) -> bool {
+        matches!(self, Type::Array(_) | Type::Map(..) | Type::Struct(_))
     }
 
     pub(crate) fn is_time_text(&self) -> bool {
-        matches!(self, Type::TimeText | Type::DateText)
+        matches!(self, Type::TimeText(_))
     }
 
     /// Returns whether this type or any nested type matches the predicate.
@@ -75,7 +90,7 @@ impl Type {
             Type::BigInt => SqlType::BigInt,
             Type::Double => SqlType::Double,
             &Type::Decimal { precision, scale } => SqlType::Decimal { precision, scale },
-            Type::Null | Type::String | Type::TimeText | Type::DateText | Type::Interval => SqlType::String,
+            Type::Null | Type::String | Type::TimeText(_) | Type::Interval => SqlType::String,
             Type::Bytes => SqlType::Bytes,
             Type::Date => SqlType::Date,
             Type::Time => SqlType::Time,

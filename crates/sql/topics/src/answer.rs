@@ -8,7 +8,6 @@ use ottla_sql_language::{LogicalSchema, SqlError};
 use ottla_sql_standard::{Limits, PlanError, PlannedQuery, plan};
 
 use crate::attempt::{Attempt, RestartQuery};
-use crate::inferred::InferredTopic;
 use crate::mentions::ColumnUsage;
 use crate::naming::resolve_tables;
 use crate::output::{Output, show_plan};
@@ -64,7 +63,7 @@ pub(crate) fn run_ad_hoc_query(run: &QueryContext<'_>, text: &str, explains: boo
             attempt.output.flush()?;
             return Err(error);
         }
-        let mut warnings = [mixed_type_warnings(&attempt, &mentions), division_warnings(&attempt, &mentions)].concat();
+        let mut warnings = mixed_type_warnings(&attempt, &mentions);
         warnings.retain(|warning| !told.contains(warning));
         warnings.into_iter().try_for_each(|warning| attempt.output.warn(warning))?;
         return attempt.finish();
@@ -117,17 +116,4 @@ fn plan_with_inferred_columns(run: &QueryContext<'_>, query: &Query, tables: &[T
 
 fn mixed_type_warnings(attempt: &Attempt<'_, '_>, mentions: &ColumnUsage) -> Vec<String> {
     attempt.tables().iter().filter_map(Table::offer).flat_map(|offer| offer.mixed_column_warnings(mentions)).collect()
-}
-
-/// Warns about integer division: an unread fraction would make the column DOUBLE.
-fn division_warnings(attempt: &Attempt<'_, '_>, mentions: &ColumnUsage) -> Vec<String> {
-    let warning = |offer: &InferredTopic| {
-        format!(
-            "only a part of {} was read, and a column counts as BIGINT if that part has no fraction; \
-             a quotient of two BIGINTs is cut to an integer, unless one is cast to DOUBLE",
-            offer.source.topic
-        )
-    };
-    let unread = attempt.unread_tables().filter_map(Table::offer);
-    unread.filter(|offer| mentions.divides && offer.has_integers(mentions)).map(warning).collect()
 }

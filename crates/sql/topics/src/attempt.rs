@@ -115,15 +115,6 @@ impl<'a, 't> Attempt<'a, 't> {
         Ok(self.tasks.len() - 1)
     }
 
-    /// Returns the tables that still have unsampled, unread records.
-    pub(crate) fn unread_tables(&self) -> impl Iterator<Item = &Table> {
-        let is_read = |index: usize, table: &Table| {
-            let is_all = |task: &Task| task.size == count_offsets(&table.snapshot.spans) && *task.scan.times.end() == i64::MAX;
-            table.is_searched || self.tasks.iter().any(|task| task.scan.table == index && task.is_done && is_all(task))
-        };
-        self.tables.iter().enumerate().filter(move |(index, table)| !is_read(*index, table)).map(|(_, table)| table)
-    }
-
     pub(crate) fn tables(&self) -> &[Table] {
         self.tables
     }

@@ -142,13 +142,6 @@ impl InferredTopic {
         named.filter(|(name, _)| mentions.uncast.contains(&name.to_uppercase())).filter_map(warning).collect()
     }
 
-    /// Whether the query uses, without a cast, a column seen only with integers.
-    pub(crate) fn has_integers(&self, mentions: &ColumnUsage) -> bool {
-        self.named(&mentions.interest)
-            .iter()
-            .any(|(name, kind)| **kind == InferredType::BigInt && mentions.uncast.contains(&name.to_uppercase()))
-    }
-
     /// Warns about fields that cannot be columns because their names are reserved.
     pub(crate) fn hidden_fields(&self) -> Vec<String> {
         let (topic, mut names) = (&self.source.topic, self.guesses[1].reserved.clone());

@@ -6,7 +6,7 @@ use ottla_sql::{Source, WindowType};
 use ottla_sql_formats::{InferredType, Member, SchemaGuess};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART};
-use ottla_sql_standard::{Role, TableColumn, Type};
+use ottla_sql_standard::{Role, TableColumn, TimeForm, Type};
 
 /// A part of the record that is a column of every table, and that `*` omits.
 #[derive(Clone, Copy, PartialEq)]
@@ -104,8 +104,9 @@ fn to_table_columns<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Me
 fn type_of(kind: &InferredType) -> Type {
     match kind {
         InferredType::Unknown => Type::Null,
-        InferredType::Dates => Type::DateText,
-        InferredType::Times => Type::TimeText,
+        InferredType::Dates => Type::TimeText(TimeForm::Date),
+        InferredType::LocalTimes => Type::TimeText(TimeForm::Local),
+        InferredType::Times => Type::TimeText(TimeForm::Instant),
         InferredType::Array(item) => Type::array(type_of(item)),
         InferredType::Map(value) => Type::Map(Arc::new(Type::String), Arc::new(type_of(value))),
         InferredType::Struct(members) if members.is_empty() => Type::Map(Arc::new(Type::String), Arc::new(Type::Null)),

@@ -10,7 +10,6 @@ pub(crate) struct ColumnUsage {
     pub(crate) interest: UsedFields,
     /// The names that are used at least once outside a cast.
     pub(crate) uncast: BTreeSet<String>,
-    pub(crate) divides: bool,
 }
 
 fn is_name(token: &Token<'_>) -> bool {
@@ -54,7 +53,7 @@ impl ColumnUsage {
         let has_star = words.iter().any(|word| word.is("NATURAL"));
         let takes_unnamed = has_star || words.windows(3).any(takes_unnamed_columns);
         opened.retain(|name| !takes_unnamed && !whole.contains(name));
-        ColumnUsage { interest: UsedFields { names, opened, has_star }, uncast, divides: words.iter().any(|word| word.is("/")) }
+        ColumnUsage { interest: UsedFields { names, opened, has_star }, uncast }
     }
 }
 

@@ -17,7 +17,7 @@ use super::sample::json_text;
 use crate::decimals;
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
-use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, declared_value, fits_decimal, is_truncated};
+use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, declared_value, fits_decimal, has_utc_offset, is_truncated};
 use crate::json::{as_json, exact_double, skip};
 use crate::layout::java_map;
 
@@ -293,6 +293,9 @@ impl Node {
                 declared_value(json, sql_type)
             }
             (Node::Scalar(InferredType::Dates), Json::String(text)) if text.len() <= DATE_LENGTH && (context.is_time)(text) => {
+                Some(context.text(text))
+            }
+            (Node::Scalar(InferredType::LocalTimes), Json::String(text)) if !has_utc_offset(text) && (context.is_time)(text) => {
                 Some(context.text(text))
             }
             (Node::Scalar(InferredType::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),

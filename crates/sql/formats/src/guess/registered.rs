@@ -13,7 +13,7 @@ use super::sample::{MAX_COLUMNS, Sample, parse_document};
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
 use crate::format::{Format, Wrapping};
-use crate::inferred_type::{DATE_LENGTH, InferredType, assign_names, declared_value, is_truncated};
+use crate::inferred_type::{DATE_LENGTH, InferredType, assign_names, declared_value, has_utc_offset, is_truncated};
 use crate::registry::SchemaRegistry;
 
 /// Binary numbers can resemble any number of ids. This many are looked up without a success.
@@ -95,6 +95,7 @@ fn undeclared<'a>(json: Json<'a>, kind: &InferredType, is_time: fn(&str) -> bool
         (_, Json::Null) => None,
         (InferredType::Declared(sql_type), json) if declared_value(&json, sql_type).is_some() && !is_truncated(&json, sql_type) => None,
         (InferredType::Dates, Json::String(text)) if text.len() <= DATE_LENGTH && is_time(&text) => None,
+        (InferredType::LocalTimes, Json::String(text)) if !has_utc_offset(&text) && is_time(&text) => None,
         (InferredType::Times, Json::String(text)) if is_time(&text) => None,
         (InferredType::Array(item), Json::Array(items)) => {
             Some(Json::Array(items.into_iter().filter_map(|json| undeclared(json, item, is_time)).collect()))

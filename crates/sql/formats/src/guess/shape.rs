@@ -5,7 +5,7 @@
 use indexmap::IndexMap;
 use ottla_java::json::Json;
 
-use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, assign_names, fits_decimal};
+use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, assign_names, fits_decimal, has_utc_offset};
 use crate::json::exact_double;
 
 /// An inner object with more distinct names is treated as a map.
@@ -31,6 +31,7 @@ pub(super) struct Shape {
     /// The number of strings that parse as timestamps.
     times: u64,
     exceeds_date: bool,
+    has_offsets: bool,
     items: Option<Box<Shape>>,
     objects: Option<Objects>,
 }
@@ -56,6 +57,7 @@ impl Shape {
                 self.texts += 1;
                 self.times += u64::from((rules.is_time)(text));
                 self.exceeds_date |= text.len() > DATE_LENGTH;
+                self.has_offsets |= self.times == self.texts && has_utc_offset(text);
             }
             Json::Array(items) if depth <= MAX_DEPTH => {
                 let shape = self.items.get_or_insert_default();
@@ -121,6 +123,7 @@ impl Shape {
         self.texts += other.texts;
         self.times += other.times;
         self.exceeds_date |= other.exceeds_date;
+        self.has_offsets |= other.has_offsets;
         if let Some(items) = other.items {
             self.items.get_or_insert_default().merge(*items);
         }
@@ -160,6 +163,7 @@ impl Shape {
             (_, Some(_)) => Some(InferredType::Struct(self.members(depth, false))),
             _ if self.has_booleans => Some(InferredType::Boolean),
             _ if !self.has_numbers && !self.exceeds_date => (self.times == self.texts).then_some(InferredType::Dates),
+            _ if !self.has_numbers && !self.has_offsets => (self.times == self.texts).then_some(InferredType::LocalTimes),
             _ if !self.has_numbers => (self.times == self.texts).then_some(InferredType::Times),
             _ if !self.exceeds_long => Some(InferredType::BigInt),
             _ if !self.exceeds_decimal => Some(InferredType::Decimal),

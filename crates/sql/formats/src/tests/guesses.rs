@@ -85,7 +85,7 @@ fn kind_is_more_specific_than_string() {
         kinds,
         [
             InferredType::Unknown,
-            InferredType::Times,
+            InferredType::Dates,
             InferredType::Text(StringContent::Numbers),
             InferredType::Text(StringContent::Times),
             InferredType::Array(InferredType::Unknown.into())

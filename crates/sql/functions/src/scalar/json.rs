@@ -50,7 +50,7 @@ fn extract() -> ScalarClosure {
 }
 
 /// Parses a JSONPath: `$` followed by `.name`, `[name]` or `["any name"]` segments.
-fn parse_json_path(path: &str) -> Option<Vec<String>> {
+pub fn parse_json_path(path: &str) -> Option<Vec<String>> {
     let (mut characters, mut steps) = (path.strip_prefix('$')?.chars().peekable(), Vec::new());
     while let Some(opening) = characters.next() {
         let mut step = String::new();

@@ -2,6 +2,7 @@
 
 use crate::ast::{ArithmeticOperator, ComparisonOperator, Emit, Identifier, LogicalOperator, Window, Within};
 use crate::error::Span;
+use crate::name::Name;
 use crate::types::SqlType;
 use crate::value::Value;
 
@@ -114,9 +115,13 @@ pub enum Relation {
     /// quoted. Dots are always replaced with underscores.
     Named {
         name: Identifier,
+        /// The name as written, if it has dots.
+        dotted: Option<Name>,
         alias: Option<Alias>,
     },
     Derived {
+        /// Whether the query may use the tables on its left.
+        is_lateral: bool,
         query: Box<Query>,
         alias: Option<Alias>,
         place: Span,
@@ -260,6 +265,8 @@ pub enum CastType {
     /// `DECIMAL` or `NUMERIC` without a precision, which keeps every digit.
     AnyDecimal,
     Interval,
+    /// `TIMESTAMP WITH TIME ZONE`.
+    Instant,
 }
 
 /// A function call, or syntax that desugars to one:
@@ -269,6 +276,7 @@ pub enum CastType {
 /// | `a \|\| b`, `a ^ b` | `\|\|`, `POWER` |
 /// | `a LIKE b [ESCAPE c]`, `ILIKE` | `LIKE(a, b[, c])`, `ILIKE` |
 /// | `a ~ b`, `a ~* b`, and `!~` with a `Not` | `REGEXP_LIKE(a, b[, 'i'])` |
+/// | `a->'b'`, `a->0`, `a->>b` | `->`, `->>` |
 /// | `a = ANY(array)` | `= ANY(a, array)`; `<> ALL` has a `Not` |
 /// | `EXTRACT(YEAR FROM a)` | `DATE_PART('YEAR', a)` |
 /// | `SUBSTRING(a FROM b FOR c)` | `SUBSTR(a, b, c)` |

@@ -88,7 +88,7 @@ fn special_syntax_desugars_as_documented() {
             ("INTERVAL '1 day'::TEXT", "CAST(INTERVAL('1 day') AS STRING)"),
             ("current_date, CURRENT_TIMESTAMP", "CURRENT_DATE(), CURRENT_TIMESTAMP()"),
             ("dateadd(days, days, d), sum(days), datediff(day, d)", "DATEADD('DAYS', `DAYS`, d), SUM(`DAYS`), DATEDIFF(`DAY`, d)"),
-            ("DATE '2024-01-31', TIMESTAMP WITH TIME ZONE 'x'", "CAST('2024-01-31' AS DATE), 'x'::TIMESTAMP"),
+            ("DATE '2024-01-31', TIMESTAMP WITH TIME ZONE 'x'", "CAST('2024-01-31' AS DATE), 'x'::TIMESTAMPTZ"),
             ("[1, .5], count(*), count(ALL a), (a).*", "ARRAY[1, 0.5], COUNT(), COUNT(a), a->*"),
             ("a, b, FROM t", "ALL a, b FROM t"),
             ("* EXCLUDE a, t.* EXCEPT (a, b) FROM t", "* EXCLUDE (a), t.* EXCLUDE (a, b) FROM t"),
@@ -117,11 +117,11 @@ fn types_have_the_names_of_other_databases() {
     assert_same(
         "SELECT",
         &[
-            ("a::VARCHAR(3), CAST(a AS VARCHAR(3))", "LEFT(a::STRING, 3), LEFT(a::STRING, 3)"),
+            ("a::VARCHAR(3), CAST(a AS CHAR(3))", "LEFT(a::STRING, 3), LEFT(a::STRING, 3)"),
             ("a::TEXT, a::CHARACTER VARYING, a::VARCHAR(STRING)", "a::STRING, a::STRING, a::STRING"),
             ("a::SMALLINT, a::INT8, a::NUMERIC(4), a::HUGEINT", "a::INT, a::BIGINT, a::DECIMAL(4, 0), a::DECIMAL(39, 0)"),
             ("a::DOUBLE PRECISION, a::REAL, a::BOOL, a::BYTEA", "a::DOUBLE, a::DOUBLE, a::BOOLEAN, a::BYTES"),
-            ("a::TIMESTAMP(6) WITHOUT TIME ZONE, a::TIMESTAMPTZ", "a::TIMESTAMP, a::TIMESTAMP"),
+            ("a::TIMESTAMP(6) WITHOUT TIME ZONE, a::TIMESTAMPTZ", "a::TIMESTAMP, a::TIMESTAMP(3) WITH TIME ZONE"),
             ("a::TEXT[][], a::STRUCT<size FLOAT[]>", "a::ARRAY<ARRAY<STRING>>, a::STRUCT<`SIZE` ARRAY<DOUBLE>>"),
         ],
     );
@@ -293,13 +293,11 @@ fn an_error_has_one_line_that_points_at_the_word_and_names_the_cause() {
 fn unsupported_syntax_is_rejected_by_name() {
     for (text, name) in [
         ("a @> b", "The operator @>"),
-        ("a FROM t, LATERAL (SELECT 1) s", "LATERAL before a subquery"),
         ("lag(a) IGNORE NULLS OVER ()", "IGNORE NULLS"),
         ("lag(a IGNORE NULLS) OVER ()", "IGNORE NULLS"),
         ("f() OVER (ROWS 1 PRECEDING EXCLUDE TIES)", "EXCLUDE in a frame"),
         ("a SIMILAR TO 'b'", "SIMILAR TO"),
         ("a NOT SIMILAR TO 'b'", "SIMILAR TO"),
-        ("a->>'b'", "The operator ->>"),
         ("TOP 3 a FROM t", "TOP"),
         ("a COLLATE \"C\" FROM t", "COLLATE"),
         ("a FROM t FOR UPDATE", "FOR UPDATE"),
@@ -311,7 +309,7 @@ fn unsupported_syntax_is_rejected_by_name() {
         ("a FROM t LIMIT 1, 2", "LIMIT with two numbers"),
         ("a FROM t UNION ALL BY NAME SELECT 1", "UNION BY NAME"),
         ("a[1:2]", "A slice in brackets"),
-        ("a::CHAR(3)", "A text type with a length"),
+        ("a::ARRAY<CHAR(3)>", "A text type with a length"),
         ("E'a'", "A text with escapes"),
     ] {
         let error = parse_error(&format!("SELECT {text}"));

@@ -10,7 +10,7 @@ use super::{Binder, reject_at};
 use crate::aggregates::{self, is_aggregate};
 use crate::expression::{ColumnId, Expr};
 use crate::function::Function;
-use crate::functions::{self, is_table_function, table_function};
+use crate::functions::{differences, is_table_function, table_function};
 use crate::operators::decimals::{self, ANY_DECIMAL};
 use crate::operators::{field, may_be_inexact, sort_key};
 use crate::plan::{AggregateCall, Op};
@@ -69,14 +69,18 @@ impl Binder<'_> {
         if let Some((text, value)) = call.arguments.last().zip(arguments.last_mut()).filter(|_| TIME_FUNCTIONS.contains(&name)) {
             *value = self.as_timestamp(text, value.clone())?;
         }
-        if !is_table_function(name) {
+        if matches!(name, "GREATEST" | "LEAST") {
+            self.check_text_order(&mut arguments);
+        }
+        let gives_rows = is_table_function(name) || name == "GENERATE_SERIES" && self.level.expands_series;
+        if !gives_rows {
             let ty = self.type_of_rounding(name, &arguments);
-            return functions::call(name, arguments, &self.context).map(|value| Expr { ty: ty.unwrap_or(value.ty), ..value });
+            return differences::checked_call(name, arguments, &self.context).map(|value| Expr { ty: ty.unwrap_or(value.ty), ..value });
         }
         arguments.iter().try_for_each(|value| self.level.calls.reject_from_stage(Stage::Table, value, "another", place))?;
         let array = table_function(name, arguments, &self.context)?;
         self.count_constant(&array, place)?;
-        let id = self.new_column(if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null });
+        let id = self.element_column(&array);
         self.level.calls.tables.push((id, array));
         Ok(self.column(id))
     }
@@ -119,6 +123,12 @@ impl Binder<'_> {
             ("COUNT", [key]) if call.is_distinct => *key = sort_key(key.clone()),
             _ => {}
         }
+        if let ("MIN" | "MAX" | "MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [.., key]) | ("TOPK" | "TOPKDISTINCT", [key, ..]) =
+            (name, &mut arguments[..])
+        {
+            self.check_text_order(std::slice::from_mut(key));
+        }
+        within.iter_mut().for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
         let within = within.pop().map(|key| (key.value, key.is_descending));
         let (aggregate, arguments) = aggregates::resolve(name, arguments, within, self.context.settings)?;
         let is_distinct = (call.is_distinct || aggregate.is_distinct) && !matches!(&*call.name.name, "MIN" | "MAX");
@@ -130,6 +140,12 @@ impl Binder<'_> {
 
     pub(super) fn bind_sort_keys(&mut self, order_by: &[OrderItem]) -> SqlResult<Vec<SortExpr>> {
         order_by.iter().map(|item| Ok(SortExpr::from_order_item(item, self.expression(&item.expression)?))).collect()
+    }
+
+    /// Adds the column of an aggregate or window function, whose type follows its first argument.
+    pub(super) fn result_column(&mut self, name: &str, ty: Type, arguments: &[Expr]) -> ColumnId {
+        let is_computed = name.contains("COUNT") || name == "AVG" && ty != Type::Double;
+        self.derived_column(ty, arguments.get(..1).filter(|_| !is_computed).unwrap_or_default())
     }
 
     fn aggregate_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
@@ -146,7 +162,7 @@ impl Binder<'_> {
             return reject_at(place, "This aggregate uses only columns of the query around it. Select it there, in a subquery of FROM.");
         }
         let known = self.level.calls.aggregates.iter().find(|(_, known)| *known == pending).map(|(id, _)| *id);
-        let id = known.unwrap_or_else(|| self.new_column(pending.aggregate.ty.clone()));
+        let id = known.unwrap_or_else(|| self.result_column(&call.name.name, pending.aggregate.ty.clone(), &pending.arguments));
         if pending.arguments.iter().all(|argument| self.has_streaming_semantics(argument)) && &*call.name.name != "AVG" {
             self.stream_columns.insert(id);
         }

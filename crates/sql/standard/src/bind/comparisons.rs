@@ -12,7 +12,7 @@ use crate::operators::{cast, compare};
 use crate::types::Type;
 
 /// Returns whether the expression is ROWTIME or the bound of a window.
-fn is_record_time(text: &syntax::Expr, value: &Expr) -> bool {
+pub(super) fn is_record_time(text: &syntax::Expr, value: &Expr) -> bool {
     let ExprKind::Path(path) = &text.kind else { return false };
     value.ty == Type::BigInt && path.last().is_some_and(|last| &*last.name == ROWTIME || is_window_bound(&last.name))
 }
@@ -31,6 +31,11 @@ impl Binder<'_> {
         } else if is_record_time(right, &second) {
             first = with_span(left.place, self.as_millis(first))?;
         }
+        let mut sides = [first, second];
+        if matches!(operator.symbol(), "<" | "<=" | ">" | ">=") {
+            self.check_text_order(&mut sides);
+        }
+        let [first, second] = sides;
         compare(operator, first, second)
     }
 
@@ -60,7 +65,7 @@ impl Binder<'_> {
         if let Some(Ok(ms)) = value.as_constant().and_then(Value::as_str).map(parse_partial_timestamp) {
             return Ok(Expr::constant(ms, Type::BigInt));
         }
-        if !matches!(value.ty, Type::String | Type::TimeText | Type::DateText | Type::Date | Type::Timestamp) {
+        if !matches!(value.ty, Type::String | Type::TimeText(_) | Type::Date | Type::Timestamp) {
             return Ok(value);
         }
         let is_constant = value.as_constant().is_some();

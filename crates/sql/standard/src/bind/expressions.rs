@@ -1,12 +1,15 @@
 //! Binds expressions.
 
 use ottla_sql_functions::bytes_of;
-use ottla_sql_language::ast::{ComparisonOperator, LogicalOperator};
+use ottla_sql_language::ast::{ArithmeticOperator, ComparisonOperator, LogicalOperator};
 use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
 use ottla_sql_language::{Span, SqlResult, SqlType, Value};
 
+use super::comparisons::is_record_time;
 use super::{Binder, reject_at, with_span};
+use crate::aggregates::is_aggregate;
 use crate::expression::{Expr, Kind};
+use crate::functions::differences::check_cast;
 use crate::operators::{self, coerce, unify};
 use crate::plan::SubqueryKind;
 use crate::types::Type;
@@ -45,7 +48,10 @@ impl Binder<'_> {
         if let Some(key) = self.repeated_key(expression) {
             return Ok(key);
         }
+        let expands_series = self.level.expands_series;
+        self.level.expands_series = expands_series && takes_only_scalars(expression);
         let value = with_span(expression.place, self.bind_by_kind(expression))?;
+        self.level.expands_series = expands_series;
         let may_repeat = matches!(expression.kind, ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. });
         self.parts += if may_repeat { value.walk().count() } else { 1 };
         if self.parts > MAX_EXPR_NODES || may_repeat && expr_depth(&value) > MAX_EXPR_DEPTH {
@@ -78,6 +84,7 @@ impl Binder<'_> {
                 self.part_of(base, |base| operators::subscript(base, index))
             }
             ExprKind::Sign { is_negative, value } => operators::unary_sign(*is_negative, self.expression(value)?),
+            ExprKind::Arithmetic { operator: ArithmeticOperator::Divide, left, right } => self.division(left, right),
             ExprKind::Arithmetic { operator, left, right } => {
                 operators::arithmetic(*operator, self.expression(left)?, self.expression(right)?)
             }
@@ -107,13 +114,7 @@ impl Binder<'_> {
             ExprKind::Exists(query) => self.subquery(SubqueryKind::Exists, query),
             ExprKind::Subquery(query) => self.subquery(SubqueryKind::Value, query),
             ExprKind::Case { operand, whens, default } => self.case(operand.as_deref(), whens, default.as_deref()),
-            ExprKind::Cast { value: text, to, is_try } => {
-                let mut value = self.expression(text)?;
-                if matches!(to, CastType::Sql(SqlType::Timestamp | SqlType::Date | SqlType::Time)) {
-                    value = self.as_timestamp(text, value)?;
-                }
-                operators::cast(value, to, *is_try)
-            }
+            ExprKind::Cast { value, to, is_try } => self.cast(value, to, *is_try),
             ExprKind::Call(call) => self.call(call, place),
             ExprKind::Lambda { .. } => reject_at(place, "Only TRANSFORM, FILTER and REDUCE take a lambda, after their other arguments."),
             ExprKind::Array(items) => operators::array(self.all(items)?),
@@ -127,6 +128,17 @@ impl Binder<'_> {
                 self.all(values)?.into_iter().zip(1..).map(|(value, number)| (format!("F{number}").into(), value)).collect(),
             ),
         }
+    }
+
+    fn cast(&mut self, text: &syntax::Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> {
+        let value = self.expression(text)?;
+        let to = if *to == CastType::Sql(SqlType::Timestamp) && is_record_time(text, &value) { &CastType::Instant } else { to };
+        let value = match to {
+            CastType::Instant | CastType::Sql(SqlType::Date | SqlType::Time) => self.as_timestamp(text, value)?,
+            CastType::Sql(to) => check_cast(value, &Type::from(to), &self.context),
+            _ => value,
+        };
+        operators::cast(value, to, is_try)
     }
 
     fn case(
@@ -150,6 +162,37 @@ impl Binder<'_> {
             arguments.extend(conditions.next().into_iter().chain([result]));
         }
         Ok(Expr::new(Kind::Case, ty, arguments))
+    }
+}
+
+/// Whether GENERATE_SERIES in this expression cannot be meant as ksqlDB's, which gives an array.
+fn takes_only_scalars(expression: &syntax::Expr) -> bool {
+    const IN_NAMES_OF_ARRAY_FUNCTIONS: [&str; 16] = [
+        "ARRAY",
+        "LIST",
+        "MAP",
+        "JSON",
+        "EXPLODE",
+        "UNNEST",
+        "TRANSFORM",
+        "FILTER",
+        "REDUCE",
+        "SLICE",
+        "CARDINALITY",
+        "LEN",
+        "CONTAINS",
+        "ANY",
+        "COALESCE",
+        "IF",
+    ];
+    match &expression.kind {
+        ExprKind::Call(call) => {
+            call.over.is_none()
+                && !is_aggregate(&call.name.name)
+                && !IN_NAMES_OF_ARRAY_FUNCTIONS.iter().any(|part| call.name.name.contains(part))
+        }
+        ExprKind::Cast { to, .. } => !matches!(to, CastType::Sql(SqlType::Array(_))),
+        other => matches!(other, ExprKind::Arithmetic { .. } | ExprKind::Sign { .. }),
     }
 }
 

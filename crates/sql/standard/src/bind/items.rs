@@ -6,7 +6,7 @@ use ottla_sql_language::standard::{self as syntax, ExprKind, SelectItem};
 use ottla_sql_language::{Name, Span, SqlResult, is_pseudo_column};
 use ottla_wire::internal::SharedSort;
 
-use super::scope::{ScopeColumn, Visibility, equals_ignoring_case, source_columns};
+use super::scope::{ScopeColumn, Visibility, dotted_source_columns, equals_ignoring_case, source_columns};
 use super::{Binder, reject_at, with_span};
 use crate::expression::Expr;
 use crate::operators::field;
@@ -22,12 +22,14 @@ pub(super) struct Item {
     pub(super) heading: Name,
     /// PostgreSQL names a call without an alias after its function, as in `ORDER BY count`.
     pub(super) function: Option<Name>,
+    /// PostgreSQL names a cast after its operand.
+    pub(super) cast_operand: Option<Name>,
     pub(super) place: Span,
 }
 
 impl Item {
     pub(super) fn new(value: Expr, name: Name, place: Span) -> Item {
-        Item { value, heading: name.clone(), name, function: None, place }
+        Item { value, heading: name.clone(), name, function: None, cast_operand: None, place }
     }
 }
 
@@ -38,12 +40,19 @@ impl Binder<'_> {
         for item in &select.items {
             match item {
                 SelectItem::All { source, except, place } => {
-                    let all = self.star(source.as_ref(), except, *place)?;
+                    let all = self.star(source.as_slice(), except, *place)?;
                     items.extend(self.with_key_first(all, &select.partition_by)?);
+                }
+                SelectItem::Fields(syntax::Expr { kind: ExprKind::Path(path), place })
+                    if !dotted_source_columns(&self.level.columns, &self.types, path).is_empty() =>
+                {
+                    items.extend(self.star(path, &[], *place)?)
                 }
                 SelectItem::Fields(base) => items.extend(expand_struct_fields(self.expression(base)?, base.place)?),
                 SelectItem::Single { expression, alias } => {
+                    self.level.expands_series = true;
                     let value = self.expression(expression)?;
+                    self.level.expands_series = false;
                     items.push(match alias {
                         Some(alias) => {
                             self.level.aliases.push((alias.name.clone(), value.clone()));
@@ -76,7 +85,8 @@ impl Binder<'_> {
             Some(column.id) == value.as_column() && last.is_some_and(|last| equals_ignoring_case(&last.name, &column.name))
         };
         if let Some(column) = columns.iter().find(is_named) {
-            let is_shared = is_pseudo_column(&column.name) || columns.iter().filter(|other| other.name == column.name).count() > 1;
+            let is_shared = is_pseudo_column(&column.name)
+                || columns.iter().filter(|other| other.name == column.name && other.reach != Visibility::Implicit).count() > 1;
             let source = column.source.as_ref().filter(|_| is_shared && self.is_join());
             let heading = source.map_or_else(|| column.name.clone(), |source| join_column_name(source, &column.name));
             return Item { heading, ..Item::new(value, column.name.clone(), place) };
@@ -84,23 +94,24 @@ impl Binder<'_> {
         let heading = aliases.alias_for_field(last.map(|last| &*last.name));
         let name = last.map_or_else(|| heading.clone(), |last| last.name.clone());
         let function = if let ExprKind::Call(call) = &expression.kind { Some(call.name.name.clone()) } else { None };
-        Item { value, name, heading, function, place }
+        Item { value, name, heading, function, cast_operand: cast_operand_name(expression), place }
     }
 
-    fn star(&mut self, source: Option<&Identifier>, except: &[Identifier], place: Span) -> SqlResult<Vec<Item>> {
+    fn star(&mut self, source: &[Identifier], except: &[Identifier], place: Span) -> SqlResult<Vec<Item>> {
         self.has_star = true;
         let is_outermost = self.outer.len() == 1;
         let mut columns: Vec<&ScopeColumn> = match source {
-            Some(source) => source_columns(&self.level.columns, &source.name),
-            None => self
+            [name] if !source_columns(&self.level.columns, &name.name).is_empty() => source_columns(&self.level.columns, &name.name),
+            [_, ..] => dotted_source_columns(&self.level.columns, &self.types, source),
+            [] => self
                 .level
                 .columns
                 .iter()
                 .filter(|it| it.reach == Visibility::Plain || it.reach == Visibility::Synthetic && is_outermost)
                 .collect(),
         };
-        if let Some(name) = source.filter(|_| columns.is_empty()) {
-            return expand_struct_fields(self.path(std::slice::from_ref(name))?, place);
+        if !source.is_empty() && columns.is_empty() {
+            return expand_struct_fields(self.path(source)?, place);
         }
         columns.retain(|column| column.role != Role::Pseudo);
         for name in except {
@@ -137,6 +148,20 @@ impl Binder<'_> {
         }
         first.append(&mut all);
         Ok(first)
+    }
+}
+
+fn cast_operand_name(expression: &syntax::Expr) -> Option<Name> {
+    match &expression.kind {
+        ExprKind::Cast { value, .. } => match &value.kind {
+            ExprKind::Path(path) => path.last().map(|last| last.name.clone()),
+            ExprKind::Field { field, .. } => Some(field.name.clone()),
+            ExprKind::Call(call) => Some(call.name.name.clone()),
+            _ => cast_operand_name(value),
+        },
+        // The parser writes a cast to VARCHAR(n) as LEFT.
+        ExprKind::Call(call) if &*call.name.name == "LEFT" => cast_operand_name(call.arguments.first()?),
+        _ => None,
     }
 }
 

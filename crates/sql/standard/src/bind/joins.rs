@@ -23,7 +23,9 @@ impl Binder<'_> {
         if matches!(join.right, syntax::Relation::Function { .. }) {
             return self.join_function(left, join);
         }
-        let mut right = self.relation(&join.right)?;
+        let is_lateral = matches!(join.right, syntax::Relation::Derived { is_lateral: true, .. });
+        let mut right =
+            if is_lateral { self.within(&left.columns, |binder| binder.relation(&join.right)) } else { self.relation(&join.right) }?;
         if let Some(twice) = right.columns.iter().filter_map(|column| column.source.as_ref()).find(|name| has_source(&left, name)) {
             return reject_at(join.place, format!("Two tables are called {twice}. Give each its own alias."));
         }
@@ -34,6 +36,7 @@ impl Binder<'_> {
             merged.push((name, sides));
         }
         let windows = if is_ksql_join(join) { self.same_window_conditions(&left, &right)? } else { Vec::new() };
+        let left_width = left.columns.len();
         let mut columns = [left.columns, right.columns].concat();
         if let JoinCondition::On(condition) = &join.condition {
             conditions.push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
@@ -43,7 +46,14 @@ impl Binder<'_> {
         if let Some(within) = join.within {
             conditions.extend(with_span(join.place, within_bounds(within, join.kind, &left.rows, &right.rows))?);
         }
-        let mut rows = self.joined(join.kind, left.rows, right.rows, conditions)?;
+        let mut rows = if is_lateral && !right.rows.plan.outer().is_disjoint(&left.rows.plan.output_columns()) {
+            let right = Source { rows: right.rows, columns: columns.split_off(left_width) };
+            let joined = with_span(join.place, self.join_lateral(join.kind, left.rows, right, conditions))?;
+            columns.extend(joined.columns);
+            joined.rows
+        } else {
+            self.joined(join.kind, left.rows, right.rows, conditions)?
+        };
         let mut first = Vec::from_iter(self.synthetic_key(join, &columns, &mut rows));
         for (name, [left, right]) in merged {
             let value = match join.kind {

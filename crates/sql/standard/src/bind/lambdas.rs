@@ -24,8 +24,7 @@ impl Binder<'_> {
             array = call("MAP_ENTRIES", vec![array], &self.context)?;
         }
         let item = match &array.ty {
-            Type::Array(item) => self.new_column((**item).clone()),
-            Type::Null => self.new_column(Type::Null),
+            Type::Array(_) | Type::Null => self.element_column(&array),
             other => return reject_at(collection.place, format!("{name} needs an ARRAY or a MAP, but this is {other}.")),
         };
         let seen =

@@ -5,9 +5,11 @@ mod comparisons;
 mod expressions;
 mod grouping_sets;
 mod headings;
+mod inferred;
 mod items;
 mod joins;
 mod lambdas;
+mod lateral;
 mod over;
 mod pending;
 mod relations;
@@ -21,6 +23,7 @@ mod with;
 
 use std::cell::Cell;
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use ottla_sql_functions::Settings;
 use ottla_sql_language::standard::{Body, OrderItem, Query};
@@ -33,9 +36,11 @@ use crate::error::PlanError;
 use crate::expression::{ColumnId, Expr};
 use crate::functions::{self, Context};
 use crate::operators::to_display_expr;
+use crate::origin::Origin;
 use crate::plan::{Columns, Op, Plan, QueryPlan, Subquery};
 use crate::tables::Table;
 use crate::types::Type;
+use crate::warnings::Warnings;
 
 /// The maximum number of table references. It bounds the recursion over plans.
 const MAX_RELATIONS: usize = 500;
@@ -44,6 +49,7 @@ pub(crate) struct BoundQuery {
     pub(crate) program: QueryPlan,
     pub(crate) schema: LogicalSchema,
     pub(crate) has_star: bool,
+    pub(crate) warnings: Arc<Warnings>,
 }
 
 /// A bound query: its plan and output columns.
@@ -59,6 +65,8 @@ struct Output {
     name: Name,
     /// The name in the result header, as in ksqlDB.
     heading: Name,
+    /// PostgreSQL's name for a call or cast without an alias.
+    implicit_name: Option<Name>,
 }
 
 struct Binder<'a> {
@@ -66,6 +74,7 @@ struct Binder<'a> {
     context: Context<'a>,
     scalar_names: HashSet<&'static str>,
     types: Vec<Type>,
+    origins: Vec<Origin>,
     subqueries: Vec<Subquery>,
     shared: Vec<Plan>,
     /// The CTEs in scope, innermost last.
@@ -89,9 +98,15 @@ struct Binder<'a> {
 pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Result<BoundQuery, PlanError> {
     let mut binder = Binder {
         tables,
-        context: Context { settings, now_ms: jiff::Timestamp::now().as_millisecond(), is_continuous: query.emit.is_some() },
+        context: Context {
+            settings,
+            now_ms: jiff::Timestamp::now().as_millisecond(),
+            is_continuous: query.emit.is_some(),
+            warnings: Arc::default(),
+        },
         scalar_names: functions::names().into_iter().collect(),
         types: Vec::new(),
+        origins: Vec::new(),
         subqueries: Vec::new(),
         shared: Vec::new(),
         common: Vec::new(),
@@ -109,16 +124,17 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
     let names = headings::deduplicate_names(outputs.iter().map(|output| output.heading.clone()).collect());
     let schema = names.into_iter().zip(&shown).map(|(name, value)| Column::value(name, value.ty.to_sql())).collect();
     let outputs = outputs.iter().map(|output| output.id).collect();
-    let Binder { types, subqueries, shared, has_star, .. } = binder;
+    let Binder { types, subqueries, shared, has_star, context, .. } = binder;
     Ok(BoundQuery {
         program: QueryPlan { root: rows.plan, outputs, shown, order: rows.order, subqueries, shared, types, needed: Columns::new() },
         schema,
         has_star,
+        warnings: context.warnings,
     })
 }
 
 pub(crate) fn own_function_names() -> Vec<&'static str> {
-    pending::POSITIONAL_FUNCTIONS.into_iter().chain(["GROUPING", "UNNEST"]).collect()
+    pending::POSITIONAL_FUNCTIONS.into_iter().chain(["GROUPING", "UNNEST", "REGEXP_SPLIT_TO_TABLE", "STRING_TO_TABLE"]).collect()
 }
 
 fn reject_at<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
@@ -131,12 +147,25 @@ fn with_span<T>(place: Span, result: SqlResult<T>) -> SqlResult<T> {
 
 impl Binder<'_> {
     fn new_column(&mut self, ty: Type) -> ColumnId {
+        self.new_column_with(Origin::Plain, ty)
+    }
+
+    fn derived_column(&mut self, ty: Type, inputs: &[Expr]) -> ColumnId {
+        self.new_column_with(Origin::derive(&ty, inputs), ty)
+    }
+
+    fn element_column(&mut self, array: &Expr) -> ColumnId {
+        self.new_column_with(array.origin, if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null })
+    }
+
+    fn new_column_with(&mut self, origin: Origin, ty: Type) -> ColumnId {
+        self.origins.push(origin);
         self.types.push(ty);
         ColumnId(self.types.len() - 1)
     }
 
     fn column(&self, id: ColumnId) -> Expr {
-        Expr::column(id, self.types[id.0].clone())
+        Expr::column(id, self.types[id.0].clone()).with_origin(self.origins[id.0])
     }
 
     fn query(&mut self, query: &Query) -> SqlResult<Relation> {

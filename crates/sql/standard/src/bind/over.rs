@@ -38,7 +38,8 @@ impl Binder<'_> {
         let partition = over.partition_by.iter().map(|key| self.expression(key)).collect::<SqlResult<_>>()?;
         let mut order = self.bind_sort_keys(&over.order_by)?;
         let frame = over.frame.as_ref().map(|frame| self.frame(frame, over, &mut order, place)).transpose()?;
-        let mut window = PendingWindow { id: self.new_column(ty), function, arguments, filter, partition, order, frame };
+        let mut window =
+            PendingWindow { id: self.result_column(name, ty, &arguments), function, arguments, filter, partition, order, frame };
         window.inputs().try_for_each(|value| self.level.calls.reject_from_stage(Stage::Window, value, "a window", place))?;
         let known = self.level.calls.windows.iter().find(|known| known.is_same_call(&window)).map(|known| known.id);
         let id = known.unwrap_or(window.id);
@@ -92,6 +93,7 @@ impl Binder<'_> {
         let mut inputs = Vec::new();
         for window in &mut windows {
             window.arguments = window.arguments.iter().map(|value| guard_with_filter(window.filter.as_ref(), value)).collect();
+            window.order.iter_mut().for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
             window.order.iter_mut().map(|key| &mut key.value).chain(&mut window.partition).for_each(|key| *key = sort_key(key.clone()));
             inputs.extend(window.inputs().map(|value| value.clone()));
         }
@@ -140,7 +142,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
 fn range_offset_sql(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
     let Some(constant) = offset.as_constant().cloned() else { return Ok(None) };
     Ok(match (&key.ty, constant) {
-        (Type::Date | Type::TimeText | Type::DateText | Type::Timestamp, Value::Struct(parts)) if parts[0].as_i64() == Some(0) => {
+        (Type::Date | Type::TimeText(_) | Type::Timestamp, Value::Struct(parts)) if parts[0].as_i64() == Some(0) => {
             *key = cast(key.clone(), &syntax::CastType::Sql(Type::Timestamp.to_sql()), false)?;
             parts[1].as_i64().map(|ms| ms.to_string())
         }

@@ -5,11 +5,12 @@ use ottla_sql_language::standard::{self as syntax, Alias};
 use ottla_sql_language::{Name, ROWTIME, Span, SqlResult};
 
 use super::rows::Rows;
-use super::scope::{ScopeColumn, SelectScope, find_by_name};
+use super::scope::{ScopeColumn, SelectScope, Visibility, find_by_name};
 use super::{Binder, MAX_RELATIONS, Relation, headings, reject_at, with_span};
 use crate::expression::{ColumnId, Expr};
 use crate::functions::table_function;
 use crate::operators::field;
+use crate::origin::Origin;
 use crate::plan::{Op, Plan, Read, SortKey};
 use crate::tables::{Role, Scan};
 use crate::types::Type;
@@ -23,15 +24,18 @@ pub(super) struct Source {
 impl Binder<'_> {
     pub(super) fn relation(&mut self, relation: &syntax::Relation) -> SqlResult<Source> {
         match relation {
-            syntax::Relation::Named { name, alias } => {
+            syntax::Relation::Named { name, dotted, alias } => {
                 self.count_relation(name.place)?;
-                let source = match self.common_table(name)? {
+                let mut source = match self.common_table(name)? {
                     Some(relation) => to_derived_table(relation),
                     None => self.table(name)?,
                 };
+                if alias.is_none() {
+                    source.columns.iter_mut().for_each(|column| column.dotted_source.clone_from(dotted));
+                }
                 apply_alias(source, Some(&name.name), alias.as_ref())
             }
-            syntax::Relation::Derived { query, alias, place } => {
+            syntax::Relation::Derived { query, alias, place, .. } => {
                 self.count_relation(*place)?;
                 apply_alias(to_derived_table(self.query(query)?), None, alias.as_ref())
             }
@@ -54,10 +58,18 @@ impl Binder<'_> {
             return reject_at(name.place, format!("{} does not exist.", name.name));
         };
         let table = &tables[position];
+        let origin = |is_inferred| if is_inferred { Origin::Inferred } else { Origin::Plain };
         let columns: Vec<ScopeColumn> = table
             .columns
             .iter()
-            .map(|column| ScopeColumn::new(None, column.name.clone(), self.new_column(column.ty.clone()), column.role))
+            .map(|column| {
+                ScopeColumn::new(
+                    None,
+                    column.name.clone(),
+                    self.new_column_with(origin(column.is_inferred), column.ty.clone()),
+                    column.role,
+                )
+            })
             .collect();
         let (sequence, is_tombstone) = (self.new_column(Type::BigInt), self.new_column(Type::Boolean));
         let all = i64::MIN..=i64::MAX;
@@ -112,7 +124,7 @@ impl Binder<'_> {
 
     /// Adds an UNNEST operator, and returns its element and ordinal columns.
     pub(super) fn add_unnest(&mut self, rows: &mut Rows, array: Expr, keeps_empty: bool) -> (ColumnId, ColumnId) {
-        let item = self.new_column(if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null });
+        let item = self.element_column(&array);
         let ordinal = self.new_column(Type::BigInt);
         rows.plan.push(Op::Unnest { array, item, ordinal, keeps_empty });
         rows.order.push(SortKey::ascending(ordinal));
@@ -128,6 +140,11 @@ pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
     let headings = headings::deduplicate_names(outputs.iter().map(|output| output.heading.clone()).collect());
     for (output, heading) in outputs.iter().zip(headings).filter(|(_, heading)| !names.contains(heading)) {
         columns.push(ScopeColumn::new(None, heading, output.id, Role::Pseudo));
+    }
+    for output in &outputs {
+        if let Some(name) = output.implicit_name.clone().filter(|name| find_by_name(names.iter(), name, |name| name).is_empty()) {
+            columns.push(ScopeColumn { reach: Visibility::Implicit, ..ScopeColumn::new(None, name, output.id, Role::Pseudo) });
+        }
     }
     Source { rows: Rows { time: None, ..rows }, columns }
 }

@@ -41,10 +41,13 @@ impl Binder<'_> {
         let (output_columns, mut added) = (rows.plan.output_columns(), Vec::<(ColumnId, Expr)>::new());
         let mut columns = Vec::new();
         for value in values {
-            let own = value.as_column().filter(|id| output_columns.contains(id) && self.types[id.0] == value.ty);
-            let known = own.or_else(|| added.iter().find(|(_, earlier)| *earlier == value).map(|(id, _)| *id));
+            let own = value
+                .as_column()
+                .filter(|id| output_columns.contains(id) && self.types[id.0] == value.ty && self.origins[id.0] == value.origin);
+            let known =
+                own.or_else(|| added.iter().find(|(_, earlier)| *earlier == value && earlier.origin == value.origin).map(|(id, _)| *id));
             columns.push(known.unwrap_or_else(|| {
-                let id = self.new_column(value.ty.clone());
+                let id = self.new_column_with(value.origin, value.ty.clone());
                 added.push((id, value));
                 id
             }));

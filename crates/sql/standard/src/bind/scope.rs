@@ -16,6 +16,8 @@ use crate::types::Type;
 #[derive(Clone)]
 pub(super) struct ScopeColumn {
     pub(super) source: Option<Name>,
+    /// The name of a topic that has dots and no alias.
+    pub(super) dotted_source: Option<Name>,
     pub(super) name: Name,
     pub(super) id: ColumnId,
     pub(super) role: Role,
@@ -29,11 +31,13 @@ pub(super) enum Visibility {
     Merged,
     /// ksqlDB's synthetic join key, which only the outermost `*` shows.
     Synthetic,
+    /// Named after its function or the operand of its cast. Any other column takes precedence.
+    Implicit,
 }
 
 impl ScopeColumn {
     pub(super) fn new(source: Option<&Name>, name: Name, id: ColumnId, role: Role) -> ScopeColumn {
-        ScopeColumn { source: source.cloned(), name, id, role, reach: Visibility::Plain }
+        ScopeColumn { source: source.cloned(), dotted_source: None, name, id, role, reach: Visibility::Plain }
     }
 }
 
@@ -49,6 +53,8 @@ pub(super) struct SelectScope {
     pub(super) shadowed_keys: Vec<Expr>,
     /// Whether an expression is bound only to compare it with `shadowed_keys`.
     pub(super) is_trial: bool,
+    /// Whether GENERATE_SERIES gives rows here, not an array.
+    pub(super) expands_series: bool,
     /// The parameters of the enclosing lambdas.
     pub(super) parameters: Vec<(Name, Expr)>,
     pub(super) calls: PendingCalls,
@@ -68,10 +74,27 @@ pub(super) fn find_by_name<'a, T>(items: impl Iterator<Item = &'a T>, name: &str
 }
 
 pub(super) fn resolve_unqualified<'a>(columns: &'a [ScopeColumn], name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
-    require_unambiguous(
-        find_by_name(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name),
-        name,
-    )
+    let mut found = find_by_name(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name);
+    if found.iter().any(|column| column.reach != Visibility::Implicit) {
+        found.retain(|column| column.reach != Visibility::Implicit);
+    }
+    require_unambiguous(found, name)
+}
+
+/// Returns the columns of the topics whose dotted names end in `qualifier`, as `shop.orders` ends
+/// in `orders`. A column that has fields takes precedence.
+pub(super) fn dotted_source_columns<'a>(columns: &'a [ScopeColumn], types: &[Type], qualifier: &[Identifier]) -> Vec<&'a ScopeColumn> {
+    if columns
+        .iter()
+        .any(|it| matches!(types[it.id.0], Type::Struct(_) | Type::Map(..)) && equals_ignoring_case(&it.name, &qualifier[0].name))
+    {
+        return Vec::new();
+    }
+    let is_named = |topic: &str| {
+        let (mut own, mut wanted) = (topic.rsplit('.'), qualifier.iter().rev().flat_map(|part| part.name.rsplit('.')));
+        wanted.all(|part| own.next().is_some_and(|own| equals_ignoring_case(own, part)))
+    };
+    columns.iter().filter(|column| column.dotted_source.as_deref().is_some_and(is_named)).collect()
 }
 
 pub(super) fn source_columns<'a>(columns: &'a [ScopeColumn], source: &str) -> Vec<&'a ScopeColumn> {
@@ -138,6 +161,12 @@ impl Binder<'_> {
             let columns = source_columns(&level.columns, &first.name);
             if let Some(column) = require_unambiguous(find_by_name(columns.into_iter(), &name.name, |column| &column.name), name)? {
                 return Ok(Some((self.column(column.id), fields)));
+            }
+        }
+        for (length, name) in path.iter().enumerate().skip(1) {
+            let columns = dotted_source_columns(&level.columns, &self.types, &path[..length]);
+            if let Some(column) = require_unambiguous(find_by_name(columns.into_iter(), &name.name, |column| &column.name), name)? {
+                return Ok(Some((self.column(column.id), &path[length + 1..])));
             }
         }
         let column = resolve_unqualified(&level.columns, first)?.map(|column| column.id);

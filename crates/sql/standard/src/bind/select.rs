@@ -13,6 +13,7 @@ use crate::expression::{ColumnId, Expr, Kind};
 use crate::operators::sort_key;
 use crate::plan::{Columns, SortKey};
 use crate::tables::Role;
+use crate::types::Type;
 
 /// The expressions that are computed after GROUP BY.
 struct AfterGrouping {
@@ -40,7 +41,7 @@ impl Keys {
     /// Replaces key expressions with their columns. Fails on an ungrouped column.
     fn replace(&self, value: &mut Expr) -> Result<(), ColumnId> {
         if let Some((_, id)) = self.columns.iter().find(|(key, _)| key == value && key.as_constant().is_none()) {
-            *value = Expr::column(*id, value.ty.clone());
+            *value = Expr::column(*id, value.ty.clone()).with_origin(value.origin);
             return Ok(());
         }
         match value.kind {
@@ -173,12 +174,25 @@ impl Binder<'_> {
     fn order(&mut self, order_by: &[OrderItem], items: &[Item]) -> SqlResult<Vec<SortExpr>> {
         let mut sorting = |key: &OrderItem| {
             let item = select_item_position(&key.expression, items, "ORDER BY")?;
-            Ok(SortExpr { item, ..SortExpr::from_order_item(key, self.bind_item_or_expr(&key.expression, items, "ORDER BY")?) })
+            let value = self.bind_item_or_expr(&key.expression, items, "ORDER BY")?;
+            if let (None, ExprKind::Path(path)) = (item, &key.expression.kind)
+                && let [name] = &path[..]
+                && items
+                    .iter()
+                    .any(|it| it.cast_operand.as_ref() == Some(&name.name) && (it.value.ty == Type::String) != (value.ty == Type::String))
+            {
+                self.context.warnings.add(&format!(
+                    "unlike in PostgreSQL, ORDER BY {} sorts by the column, not by its cast; give the cast an alias",
+                    name.name
+                ));
+            }
+            Ok(SortExpr { item, ..SortExpr::from_order_item(key, value) })
         };
         order_by.iter().map(&mut sorting).collect()
     }
 
-    pub(super) fn sort_keys(&mut self, rows: &mut Rows, order: Vec<SortExpr>) -> Vec<SortKey> {
+    pub(super) fn sort_keys(&mut self, rows: &mut Rows, mut order: Vec<SortExpr>) -> Vec<SortKey> {
+        order.iter_mut().for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
         let columns = self.columns_for(rows, order.iter().map(|key| sort_key(key.value.clone())).collect());
         order
             .iter()
@@ -271,7 +285,7 @@ impl Binder<'_> {
             .items
             .into_iter()
             .zip(ids)
-            .map(|(item, id)| Output { id, name: item.name, heading: item.heading })
+            .map(|(item, id)| Output { id, name: item.name, heading: item.heading, implicit_name: item.cast_operand.or(item.function) })
             .collect();
         Ok(Relation { rows, outputs })
     }

@@ -7,6 +7,7 @@ use super::rows::Rows;
 use super::{Binder, Output, Relation, reject_at, with_span};
 use crate::expression::{ColumnId, Expr};
 use crate::operators::{literal, needs_normalization, unify};
+use crate::origin::Origin;
 use crate::plan::{Op, Plan, Set, SortKey};
 use crate::types::Type;
 
@@ -36,6 +37,9 @@ impl Binder<'_> {
         let [of_left, of_right] = values;
         let mut parts = [self.columns_for(&mut left.rows, of_left), self.columns_for(&mut right.rows, of_right)];
         let outputs = self.outputs_like(&left.outputs, &types);
+        for (index, output) in outputs.iter().enumerate() {
+            self.origins[output.id.0] = Origin::derive(&types[index], &parts.each_ref().map(|part| self.column(part[index])));
+        }
         let mut columns: Vec<ColumnId> = outputs.iter().map(|output| output.id).collect();
         // SQLite lacks INTERSECT ALL and EXCEPT ALL, so number duplicates to make them distinct.
         let counts_rows = is_all && operator != SetOperator::Union;
@@ -89,9 +93,10 @@ impl Binder<'_> {
         for index in 0..width {
             let values = rows.iter().map(|row| self.scalar(&row[index], "VALUES")).collect::<SqlResult<_>>()?;
             let (ty, values) = with_span(rows[0][index].place, unify(values))?;
+            let id = self.derived_column(ty, &values);
             bound.iter_mut().zip(values).for_each(|(row, value)| row.push(value));
             let name: Name = format!("COLUMN{}", index + 1).into();
-            outputs.push(Output { id: self.new_column(ty), heading: name.clone(), name });
+            outputs.push(Output { id, heading: name.clone(), name, implicit_name: None });
         }
         let position = self.new_column(Type::BigInt);
         bound.iter_mut().zip(0_i64..).for_each(|(row, number)| row.push(literal(number.into())));

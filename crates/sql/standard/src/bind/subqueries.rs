@@ -45,11 +45,11 @@ impl Binder<'_> {
         }
     }
 
-    fn register(&mut self, usage: SubqueryKind, plan: Plan, outputs: Vec<ColumnId>, mut arguments: Vec<Expr>) -> Expr {
-        let ty = if usage == SubqueryKind::Value { self.types[outputs[0].0].clone() } else { Type::Boolean };
+    pub(super) fn register(&mut self, usage: SubqueryKind, plan: Plan, outputs: Vec<ColumnId>, mut arguments: Vec<Expr>) -> Expr {
+        let result = if usage == SubqueryKind::Value { self.column(outputs[0]) } else { Expr::constant(Value::Null, Type::Boolean) };
         arguments.extend(plan.outer().into_iter().map(|id| self.column(id)));
         self.subqueries.push(Subquery { usage, plan, outputs });
-        Expr::new(Kind::Subquery(self.subqueries.len() - 1), ty, arguments)
+        Expr { kind: Kind::Subquery(self.subqueries.len() - 1), arguments, ..result }
     }
 
     /// `ALL` is the negation of `ANY` with the opposite operator.

@@ -75,7 +75,11 @@ impl Binder<'_> {
     }
 
     pub(super) fn outputs_like(&mut self, outputs: &[Output], types: &[Type]) -> Vec<Output> {
-        outputs.iter().zip(types).map(|(output, ty)| Output { id: self.new_column(ty.clone()), ..output.clone() }).collect()
+        outputs
+            .iter()
+            .zip(types)
+            .map(|(output, ty)| Output { id: self.new_column_with(self.origins[output.id.0], ty.clone()), ..output.clone() })
+            .collect()
     }
 
     /// Casts in the existing projection, since SQLite needs a recursive step to be one SELECT.
@@ -109,7 +113,7 @@ impl Binder<'_> {
         let mut columns: Vec<(ColumnId, ColumnId)> = Vec::new();
         for id in outputs.iter_mut().map(|output| &mut output.id).chain(order.iter_mut().map(|key| &mut key.column)) {
             if columns.iter().all(|(_, shared)| shared != id) {
-                columns.push((if is_first { *id } else { self.new_column(self.types[id.0].clone()) }, *id));
+                columns.push((if is_first { *id } else { self.new_column_with(self.origins[id.0], self.types[id.0].clone()) }, *id));
             }
             *id = columns.iter().find(|(_, shared)| shared == id).map_or(*id, |(own, _)| *own);
         }

@@ -16,7 +16,9 @@ fn any_type(random: &mut Random, depth: u32) -> Type {
     let decimal = Type::Decimal { precision: 10, scale: 2 };
     match random.below(if depth == 0 { 3 } else { 6 }) {
         0 => pick(random, &[Type::Null, Type::Boolean, Type::Integer, Type::BigInt, Type::Date, Type::Time, Type::Timestamp]),
-        1 | 2 => pick(random, &[Type::Double, decimal, Type::String, Type::TimeText, Type::Bytes, Type::Interval]),
+        1 | 2 => {
+            pick(random, &[Type::Double, decimal, Type::String, Type::TimeText(crate::TimeForm::Instant), Type::Bytes, Type::Interval])
+        }
         3 => Type::array(any_type(random, depth - 1)),
         4 => Type::Map(Arc::new(pick(random, &[Type::String, Type::Integer])), Arc::new(any_type(random, depth - 1))),
         _ => Type::Struct((0..random.below(3)).map(|index| (index.to_string().into(), any_type(random, depth - 1))).collect()),
@@ -42,7 +44,7 @@ fn any_value(random: &mut Random, ty: &Type) -> Value {
         Type::Double if length == 0 => Value::Double(f64::from_bits(bits)),
         Type::Double => Value::Double(pick(random, &DOUBLES).copysign(sign.into())),
         Type::Decimal { .. } => BigDecimal::new(BigInt::from(long) * sign, pick(random, &[-300, -1, 0, 1, 2, 300])).into(),
-        Type::String | Type::TimeText => {
+        Type::String | Type::TimeText(_) => {
             let text: String = (0..length).map(|_| pick(random, &['\0', '\u{1}', '1', 'a', '\u{ffff}', '😀'])).collect();
             text.into()
         }

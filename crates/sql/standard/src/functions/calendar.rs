@@ -1,7 +1,7 @@
 //! Functions that extract date parts, and that truncate or bucket times.
 
 use bigdecimal::BigDecimal;
-use ottla_java::time::calendar::{DAY_MS, civil, epoch_day};
+use ottla_java::time::calendar::{DAY_MS, civil, epoch_day, month_length};
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Any, Span, Text, Timestamp};
@@ -11,7 +11,7 @@ use crate::function::Outcome;
 use crate::operators::decimals::ANY_DECIMAL;
 use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, MONTH_MS, out_of_range};
 use crate::operators::values::{excerpt, integer, no_value};
-use crate::operators::{cast_to, to_timestamp};
+use crate::operators::{cast_to, days_as_interval, literal, to_timestamp};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
@@ -29,6 +29,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["HOUR"], |call| extract_as_integer(call, "hour")),
     (&["MINUTE"], |call| extract_as_integer(call, "minute")),
     (&["SECOND"], |call| extract_as_integer(call, "second")),
+    (&["AGE"], age),
     (&["LAST_DAY"], last_day),
     (&["DATE_TRUNC", "DATETRUNC"], truncate),
     (&["DATE_DIFF", "DATEDIFF"], date_diff),
@@ -123,7 +124,7 @@ fn extract_field(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Val
         is_unit || field.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     };
     let field = FIELDS.iter().find(is_named).ok_or_else(|| call.refusal(&format!("does not know the field {}", excerpt(name))))?;
-    let source = call.arguments.remove(call.arguments.len() - 1);
+    let source = days_as_interval(call.arguments.remove(call.arguments.len() - 1))?;
     let (identity, places) = (format!("{} {}", call.identity, field.names[0]), field.places);
     let source = match (&source.ty, field.of_interval) {
         (Type::Interval, Some(read)) => {
@@ -153,6 +154,22 @@ fn extract_as_decimal(call: Call, name: &str) -> SqlResult<Expr> {
 
 fn extract_as_integer(call: Call, name: &str) -> SqlResult<Expr> {
     extract_field(call.takes(&[Any])?, name, Type::BigInt, |number, places| (number / 10_i64.pow(places as u32)).into())
+}
+
+/// Subtracts field by field. As in PostgreSQL, missing days are borrowed from the earlier month.
+fn age(mut call: Call) -> SqlResult<Expr> {
+    if call.arguments.len() == 1 {
+        call.arguments.insert(0, literal(Value::Timestamp(days(call.context.now_ms) * DAY_MS)));
+    }
+    call.takes(&[Timestamp, Timestamp])?.build(Type::Interval, |values| {
+        let (end, start) = (integer(&values[0]), integer(&values[1]));
+        let (earlier, later) = (start.min(end), start.max(end));
+        let ms = (later - start_of_month(months(later))?) - (earlier - start_of_month(months(earlier))?);
+        let (borrowed, (year, month, _)) = (i64::from(ms < 0), civil(days(earlier)));
+        let ms = ms + borrowed * month_length(year, month) * DAY_MS;
+        let span = Interval::try_from_parts(Some(months(later) - months(earlier) - borrowed), Some(ms))?;
+        Ok(if end < start { span.negated() } else { span }.into())
+    })
 }
 
 fn last_day(call: Call) -> SqlResult<Expr> {

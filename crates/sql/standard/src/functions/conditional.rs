@@ -33,7 +33,7 @@ fn null_if(call: Call) -> SqlResult<Expr> {
     let first = call.ty(0).clone();
     let (common, values) = unify(call.arguments)?;
     let ty = match (&first, &common) {
-        (Type::Decimal { .. }, Type::Decimal { .. }) | (Type::TimeText | Type::DateText, Type::String) => first,
+        (Type::Decimal { .. }, Type::Decimal { .. }) | (Type::TimeText(_), Type::String) => first,
         _ => common.clone(),
     };
     let function = Function::new("NULLIF", move |values| {

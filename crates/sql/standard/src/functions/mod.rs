@@ -4,7 +4,10 @@ mod binding;
 mod calendar;
 mod collections;
 mod conditional;
+pub(crate) mod differences;
 mod fallback;
+mod json;
+mod number_formats;
 mod numbers;
 mod patterns;
 mod tables;
@@ -14,12 +17,15 @@ mod texts;
 mod time_formats;
 mod times;
 
+use std::sync::Arc;
+
 use ottla_sql_functions::{FunctionKind, Settings};
 use ottla_sql_language::SqlResult;
 
 use self::binding::{Call, Definition};
 pub(crate) use self::tables::{is_table_function, table_function};
 use crate::expression::Expr;
+use crate::warnings::Warnings;
 
 /// Per-query state shared by all function calls.
 pub(crate) struct Context<'a> {
@@ -28,6 +34,7 @@ pub(crate) struct Context<'a> {
     pub(crate) now_ms: i64,
     /// Whether the query has EMIT CHANGES, so that the current time advances.
     pub(crate) is_continuous: bool,
+    pub(crate) warnings: Arc<Warnings>,
 }
 
 fn definitions() -> impl Iterator<Item = &'static Definition> {
@@ -35,6 +42,8 @@ fn definitions() -> impl Iterator<Item = &'static Definition> {
         calendar::FUNCTIONS,
         collections::FUNCTIONS,
         conditional::FUNCTIONS,
+        json::FUNCTIONS,
+        number_formats::FUNCTIONS,
         numbers::FUNCTIONS,
         patterns::FUNCTIONS,
         tables::FUNCTIONS,

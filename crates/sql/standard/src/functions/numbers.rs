@@ -34,6 +34,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["LOG"], logarithm),
     (&["ACOS"], |call| domain_checked_call(call, f64::acos, |number| number.abs() > 1.0)),
     (&["ASIN"], |call| domain_checked_call(call, f64::asin, |number| number.abs() > 1.0)),
+    (&["WIDTH_BUCKET"], |call| call.takes(&[Number, Number, Number, Integer])?.build(Type::Integer, width_bucket)),
     (&["ISNAN"], |call| call.takes(&[Number])?.build(Type::Boolean, |values| Ok(double(&values[0]).is_nan().into()))),
 ];
 
@@ -106,6 +107,17 @@ fn domain_checked_call(call: Call, function: fn(f64) -> f64, is_outside: fn(f64)
         number if is_outside(number) => no_value(format!("{name} is not defined for {}", double_text(number))),
         number => Ok(function(number).into()),
     })
+}
+
+/// Bucket 0 is before the first bound, and bucket `count + 1` starts at the second.
+fn width_bucket(values: &[Value]) -> Outcome {
+    let (number, start, end, count) = (exact(&values[0])?, exact(&values[1])?, exact(&values[2])?, integer(&values[3]));
+    if count <= 0 || start == end {
+        return no_value("WIDTH_BUCKET needs two different bounds and a positive count");
+    }
+    let position = decimals::compute(ArithmeticOperator::Divide, &((&*number - &*start) * BigDecimal::from(count)), &(&*end - &*start))?;
+    let index = position.with_scale_round(0, RoundingMode::Floor).clamp(BigDecimal::from(-1), BigDecimal::from(count));
+    checked_integer(index.to_i64().and_then(|index| index.checked_add(1)), true)
 }
 
 fn power(base: f64, exponent: f64) -> Outcome {

@@ -9,14 +9,14 @@ use super::fallback;
 use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::operators::constants::constant_text;
-use crate::operators::values::{check_bytes, excerpt, text};
+use crate::operators::values::{check_bytes, collect_array, excerpt, text};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["LIKE"], |call| like(call, false)),
     (&["ILIKE"], |call| like(call, true)),
-    (&["REGEXP_LIKE", "REGEXP_MATCHES"], |call| search(call, Type::Boolean, |pattern, text| pattern.is_match(text).into())),
-    (&["REGEXP_SUBSTR"], |call| search(call, Type::String, |pattern, text| pattern.find(text).map(|found| found.as_str()).into())),
+    (&["REGEXP_LIKE", "REGEXP_MATCHES"], |call| search(call, Type::Boolean, |pattern, text| Ok(pattern.is_match(text).into()))),
+    (&["REGEXP_SUBSTR"], |call| search(call, Type::String, |pattern, text| Ok(pattern.find(text).map(|found| found.as_str()).into()))),
     (&["REGEXP_REPLACE"], |call| {
         if call.arguments.len() == 3 && !has_backreference(&call.arguments[2]) { fallback::call(call) } else { replace(call) }
     }),
@@ -104,17 +104,28 @@ fn compile_regex_arg(call: &Call, flags: &str) -> SqlResult<CompiledArg<Regex>> 
     })
 }
 
-fn search(call: Call, ty: Type, body: fn(&Regex, &str) -> Value) -> SqlResult<Expr> {
+fn search(call: Call, ty: Type, body: fn(&Regex, &str) -> Outcome) -> SqlResult<Expr> {
     let call = call.takes_at_least(2, &[Text, Text, Text])?;
     let patterns = compile_regex_arg(&call, if call.arguments.len() == 3 { call.constant(2, "flags")? } else { "" })?;
-    call.build(ty, move |values| patterns.with(&values[1], |pattern| Ok(body(pattern, text(&values[0])))))
+    call.build(ty, move |values| patterns.with(&values[1], |pattern| body(pattern, text(&values[0]))))
 }
 
 /// PostgreSQL's `SUBSTRING(s FROM pattern)`, which gives the first group if the pattern has one.
 pub(super) fn substring(call: Call) -> SqlResult<Expr> {
     search(call, Type::String, |pattern, text| {
         let group = usize::from(pattern.captures_len() > 1);
-        pattern.captures(text).and_then(|groups| groups.get(group)).map(|found| found.as_str()).into()
+        Ok(pattern.captures(text).and_then(|groups| groups.get(group)).map(|found| found.as_str()).into())
+    })
+}
+
+/// Splits as PostgreSQL does, which ignores an empty match at either end or next to another match.
+pub(super) fn split(call: Call) -> SqlResult<Expr> {
+    search(call, Type::array(Type::String), |pattern, text| {
+        let separators = pattern.find_iter(text).map(|found| found.range()).filter(|found| found.end > 0 && found.start < text.len());
+        let mut start = 0;
+        let part =
+            |separator: std::ops::Range<usize>| Ok(Value::from(&text[std::mem::replace(&mut start, separator.end)..separator.start]));
+        collect_array(&mut separators.chain(std::iter::once(text.len()..text.len())).map(part))
     })
 }
 
@@ -130,7 +141,7 @@ fn extract(call: Call) -> SqlResult<Expr> {
 }
 
 /// Returns whether a replacement has PostgreSQL's `\1`, which ksqlDB's function reads as a digit.
-fn has_backreference(replacement: &Expr) -> bool {
+pub(super) fn has_backreference(replacement: &Expr) -> bool {
     let mut characters = constant_text(replacement).unwrap_or("").chars();
     while characters.any(|character| character == '\\') {
         if matches!(characters.next(), Some('1'..='9')) {

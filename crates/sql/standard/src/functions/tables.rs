@@ -3,9 +3,9 @@
 use ottla_sql_functions::{FailureCallback, Meter};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Param::{Integer, List, Span, Timestamp};
+use super::binding::Param::{Integer, List, Span, Text, Timestamp};
 use super::binding::{Call, Definition};
-use super::{Context, fallback};
+use super::{Context, differences, fallback, patterns};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::operators::interval::Interval;
@@ -13,7 +13,7 @@ use crate::operators::values::{check_elements, collect_array, integer, no_value}
 use crate::operators::{stream_plan, to_display_expr};
 use crate::types::Type;
 
-/// In the select list, these return the array itself.
+/// Where they give no rows, these return the array itself.
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["GENERATE_SERIES"], |call| if has_time_arguments(&call) { time_series(call, true) } else { fallback::call(call) }),
     (&["RANGE"], |call| series(call, false)),
@@ -21,15 +21,20 @@ pub(super) const FUNCTIONS: &[Definition] = &[
 
 /// Returns whether the function expands to multiple rows when used in the select list.
 pub(crate) fn is_table_function(name: &str) -> bool {
-    matches!(name, "UNNEST" | "EXPLODE" | "CUBE_EXPLODE")
+    matches!(name, "UNNEST" | "EXPLODE" | "CUBE_EXPLODE" | "REGEXP_SPLIT_TO_TABLE" | "STRING_TO_TABLE")
 }
 
 pub(crate) fn table_function(name: &str, arguments: Vec<Expr>, context: &Context) -> SqlResult<Expr> {
+    if name == "UNNEST" && arguments.iter().any(differences::is_array_of_arrays) {
+        context.warnings.add("unlike in PostgreSQL, UNNEST expands only the outer array; write EXPLODE");
+    }
     let call = Call { name, identity: name, arguments, context };
     match name {
         "UNNEST" | "EXPLODE" => call.takes(&[List]).map(Call::into_arguments).map(|[list]| list),
         "CUBE_EXPLODE" => cube(call),
         "GENERATE_SERIES" => series(call, true),
+        "REGEXP_SPLIT_TO_TABLE" => patterns::split(call),
+        "STRING_TO_TABLE" => super::call("STRING_TO_ARRAY", call.takes(&[Text, Text])?.arguments, context),
         "RANGE" => series(call, false),
         _ => Err(call.refusal("is not a table function, as UNNEST and GENERATE_SERIES are")),
     }
@@ -46,7 +51,7 @@ fn cube(call: Call) -> SqlResult<Expr> {
 }
 
 fn has_time_arguments(call: &Call) -> bool {
-    *call.ty(2) == Type::Interval || matches!(call.ty(0), Type::Date | Type::Timestamp | Type::TimeText | Type::DateText)
+    *call.ty(2) == Type::Interval || matches!(call.ty(0), Type::Date | Type::Timestamp | Type::TimeText(_))
 }
 
 fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {

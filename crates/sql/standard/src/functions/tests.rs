@@ -204,7 +204,16 @@ fn times_are_made_shifted_printed_and_read() {
         STRPTIME('x', '%Y') ==> WARNS
         TO_CHAR(NOW(), 'YYYY-MM-DD"T"HH24:MI:SS.MS') ==> 2024-03-07T10:20:30.456
         TO_CHAR(NOW(), 'FMDay, FMDD MON|month|hh12 am 5%') ==> Thursday, 7 MAR|march    |10 am 5%
-        TO_CHAR(NOW(), 'DDth') ==> REFUSED Unknown pattern at 'th'
+        TO_CHAR(NOW(), 'FMDDth D W WW') ==> 7th 5 1 10
+        TO_CHAR(NOW(), 'J') ==> REFUSED Unknown pattern at 'J'
+        TO_CHAR(CURRENT_TIME(), 'HH24:MI') ==> 10:20
+        TO_CHAR(CURRENT_TIME(), 'DD') ==> REFUSED has no date
+        TO_CHAR(-1234.567, '$99,999.99') ==> $ -1,234.57
+        TO_CHAR(0.5, 'FM990.09') ==> 0.5
+        TO_CHAR(1000, 'FM999') ==> ###
+        TO_NUMBER('$1,234.56-', 'L9G999D9S') ==> -1234.5
+        TO_NUMBER('12345', '999') ==> WARNS
+        AGE('2001-04-10', '1957-06-13') ==> 43 years 9 mons 27 days
         TO_DATE('05 Dec 2000', 'DD Mon YYYY') ==> 2000-12-05
         TO_TIMESTAMP('2000-12-05 03:04 PM', 'YYYY-MM-DD HH:MI AM') ==> 2000-12-05T15:04:00.000
         DAYNAME(NOW()) ==> Thursday"#,
@@ -302,7 +311,7 @@ fn the_manual_names_every_function() {
     let unlisted: Vec<_> = crate::aggregates::names().into_iter().filter(|name| !listed(aggregates).contains(*name)).collect();
     assert!(unlisted.is_empty(), "missing aggregates: {unlisted:?}");
     let (ours, of_streams) = (listed(scalars), listed(&of_streams));
-    let is_operator = |name: &str| matches!(name, "||" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL");
+    let is_operator = |name: &str| matches!(name, "||" | "->" | "->>" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL");
     let missing: Vec<_> =
         names().into_iter().filter(|name| !is_operator(name) && !ours.contains(*name) && !of_streams.contains(*name)).collect();
     let unknown: Vec<_> = ours.iter().filter(|name| !names().contains(&name.as_str()) && !super::is_table_function(name)).collect();

@@ -2,21 +2,24 @@
 
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::{Offset, TimeZone};
+use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Text, Timestamp};
 use super::binding::{Call, CompiledArg, Definition};
+use super::number_formats;
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::operators::cast_to;
 use crate::operators::constants::constant_text;
-use crate::operators::values::{check_bytes, excerpt, integer, text};
+use crate::operators::interval::Interval;
+use crate::operators::values::{check_bytes, excerpt, integer, no_value, text};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["STRFTIME"], strftime),
     (&["STRPTIME"], |call| read(call, |format| Ok(from_strftime(format)))),
-    (&["TO_CHAR"], |call| print(call, from_template)),
+    (&["TO_CHAR"], to_char),
     (&["TO_DATE"], |call| cast_to(read_by_template(call)?, &Type::Date)),
     (&["DAYNAME"], |call| name(call, "%A")),
     (&["MONTHNAME"], |call| name(call, "%B")),
@@ -28,6 +31,8 @@ struct FormatSegment {
     /// The padded width. PostgreSQL pads month and day names with spaces.
     width: usize,
     is_lower_case: bool,
+    /// Computes the text from the formatted number, for the patterns that jiff lacks.
+    from_number: Option<fn(u32) -> String>,
 }
 
 type FormatTranslator = fn(&str) -> Result<Vec<FormatSegment>, String>;
@@ -59,7 +64,7 @@ const TEXT_PATTERNS: &[(&str, char, usize)] =
     &[("MONTH", 'B', 9), ("MON", 'b', 0), ("DAY", 'A', 9), ("DY", 'a', 0), ("AM", 'p', 0), ("PM", 'p', 0), ("TZ", 'Z', 0)];
 
 fn piece(format: impl Into<String>) -> FormatSegment {
-    FormatSegment { format: format.into(), width: 0, is_lower_case: false }
+    FormatSegment { format: format.into(), width: 0, is_lower_case: false, from_number: None }
 }
 
 /// Translates the DuckDB format specifiers that differ from jiff's.
@@ -96,10 +101,27 @@ fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
             }
             None => (piece(first.to_string().replace('%', "%%")), first.len_utf8()),
         };
-        pieces.push(next);
         rest = &rest[length..];
+        let is_ordinal = begins_with(rest, "TH") && matches!(&*next.format, "%d" | "%-d" | "%q") && next.from_number.is_none();
+        let suffix = is_ordinal.then(|| FormatSegment {
+            is_lower_case: rest.starts_with('t'),
+            from_number: Some(ordinal_suffix),
+            ..piece(&next.format)
+        });
+        pieces.extend([next].into_iter().chain(suffix));
+        rest = if is_ordinal { &rest[2..] } else { rest };
     }
     Ok(pieces)
+}
+
+fn ordinal_suffix(day: u32) -> String {
+    match day {
+        1 | 21 | 31 => "ST",
+        2 | 22 => "ND",
+        3 | 23 => "RD",
+        _ => "TH",
+    }
+    .to_owned()
 }
 
 fn begins_with(text: &str, pattern: &str) -> bool {
@@ -112,17 +134,26 @@ fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
         let drops_zeros = is_unpadded && format.len() == 2;
         return Some((piece(if drops_zeros { format.replace('%', "%-") } else { (*format).to_owned() }), name.len()));
     }
-    let (name, letter, width) = TEXT_PATTERNS.iter().find(|(name, ..)| begins_with(text, name))?;
+    let Some((name, letter, width)) = TEXT_PATTERNS.iter().find(|(name, ..)| begins_with(text, name)) else {
+        let name = ["WW", "W", "D"].into_iter().find(|name| begins_with(text, name))?;
+        let (format, compute): (&str, fn(u32) -> String) = match name {
+            "D" => ("%w", |weekday| (weekday + 1).to_string()),
+            "WW" if !is_unpadded => ("%j", |day| format!("{:02}", day.div_ceil(7))),
+            _ => (if name == "W" { "%d" } else { "%j" }, |day| day.div_ceil(7).to_string()),
+        };
+        return Some((FormatSegment { from_number: Some(compute), ..piece(format) }, name.len()));
+    };
     let format = format!("%{}{letter}", if text.starts_with(name) { "^" } else { "" });
     let is_lower_case = text.starts_with(|first: char| first.is_ascii_lowercase());
-    Some((FormatSegment { format, width: if is_unpadded { 0 } else { *width }, is_lower_case }, name.len()))
+    Some((FormatSegment { format, width: if is_unpadded { 0 } else { *width }, is_lower_case, from_number: None }, name.len()))
 }
 
 fn format_time(ms: i64, pieces: &[FormatSegment]) -> Result<String, jiff::Error> {
     let time = BrokenDownTime::from(&jiff::Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
     let mut whole = String::new();
-    for FormatSegment { format, width, is_lower_case } in pieces {
+    for FormatSegment { format, width, is_lower_case, from_number } in pieces {
         let part = format!("{:<width$}", time.to_string(format)?);
+        let part = from_number.and_then(|compute| part.parse().ok().map(compute)).unwrap_or(part);
         whole += &if *is_lower_case { part.to_lowercase() } else { part };
     }
     Ok(whole)
@@ -153,6 +184,25 @@ fn print(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     call.build(Type::String, move |values| formats.with(&values[1], |pieces| format_value(&values[0], pieces)))
 }
 
+fn to_char(mut call: Call) -> SqlResult<Expr> {
+    if call.ty(0).is_number() {
+        return number_formats::to_char(call);
+    }
+    if !matches!(call.ty(0), Type::Time | Type::Interval) {
+        return print(call, from_template);
+    }
+    let span = cast_to(call.arguments[0].clone(), &Type::Interval)?;
+    call.arguments[0] = Expr::strict_call("TIME OF DAY", Type::Timestamp, vec![span], |values| match Interval::from_value(&values[0]) {
+        Interval { months: 0, ms: ms @ 0..DAY_MS } => Ok(Value::Timestamp(ms)),
+        other => no_value(format!("TO_CHAR takes an interval of 0 to 24 hours, not {other}")),
+    });
+    print(call, |template| {
+        let pieces = from_template(template)?;
+        let has_date = format_time(0, &pieces).ok() != format_time(500 * DAY_MS, &pieces).ok();
+        if has_date { Err("A TIME or an INTERVAL has no date to format. Use EXTRACT".to_owned()) } else { Ok(pieces) }
+    })
+}
+
 /// As in DuckDB and SQLite, the format may come first.
 fn strftime(mut call: Call) -> SqlResult<Expr> {
     if call.arguments.first().and_then(constant_text).is_some_and(|first| first.contains('%')) {
@@ -167,7 +217,14 @@ fn name(call: Call, format: &str) -> SqlResult<Expr> {
 }
 
 pub(super) fn read_by_template(call: Call) -> SqlResult<Expr> {
-    read(call, from_template)
+    read(call, |template| {
+        let pieces = from_template(template)?;
+        if pieces.iter().any(|piece| piece.from_number.is_some()) {
+            Err("Only TO_CHAR takes D, W, WW and TH".to_owned())
+        } else {
+            Ok(pieces)
+        }
+    })
 }
 
 fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
@@ -177,7 +234,7 @@ fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
         formats.with(&values[1], |pieces| {
             let format: String = pieces.iter().map(|piece| piece.format.as_str()).collect();
             let unreadable = |_| Failure::NoValue(format!("Cannot read {} by {}", excerpt(text(&values[0])), excerpt(text(&values[1]))));
-            parse_time(text(&values[0]), &format).map(Value::Timestamp).map_err(unreadable)
+            parse_time(text(&values[0]).trim_end(), &format).map(Value::Timestamp).map_err(unreadable)
         })
     })
 }

@@ -15,11 +15,13 @@ use crate::operators::constants::{constant_text, literal, parse_if_numeric};
 use crate::operators::decimals::{exact, nearest_integer};
 use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
 use crate::operators::values::{double, excerpt, integer, no_value, text};
-use crate::operators::{arithmetic, cast_to, coerce, to_date, to_timestamp};
-use crate::types::Type;
+use crate::operators::{arithmetic, cast_to, coerce, days_as_interval, time_form, to_date, to_timestamp};
+use crate::origin::Origin;
+use crate::types::{TimeForm, Type};
 
 pub(super) const FUNCTIONS: &[Definition] = &[
-    (&["NOW", "CURRENT_TIMESTAMP", "LOCALTIMESTAMP"], |call| now(call, &Type::Timestamp)),
+    (&["NOW", "CURRENT_TIMESTAMP"], |call| now(call, &Type::Timestamp)),
+    (&["LOCALTIMESTAMP"], |call| Ok(now(call, &Type::Timestamp)?.with_origin(Origin::LocalTime))),
     (&["CURRENT_DATE", "TODAY"], |call| now(call, &Type::Date)),
     (&["CURRENT_TIME", "LOCALTIME"], |call| now(call, &Type::Time)),
     (&["INTERVAL"], interval),
@@ -28,13 +30,18 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["MAKE_TIME"], |call| call.takes(&[Integer, Integer, Number])?.build(Type::Time, |values| make_time(values).map(Value::Time))),
     (&["MAKE_TIMESTAMP"], |call| {
         let body = |values: &[Value]| Ok(Value::Timestamp(i64::from(date(values)?) * DAY_MS + i64::from(make_time(&values[3..])?)));
-        call.takes(&[Integer, Integer, Integer, Integer, Integer, Number])?.build(Type::Timestamp, body)
+        call.takes(&[Integer, Integer, Integer, Integer, Integer, Number])?
+            .build(Type::Timestamp, body)
+            .map(|time| time.with_origin(Origin::LocalTime))
     }),
     (&["TO_TIMESTAMP"], from_seconds),
     (&["FROM_UNIXTIME"], from_milliseconds),
     (&["UNIX_TIMESTAMP"], |call| to_milliseconds(default_to_now(call))),
     (&["UNIX_DATE"], |call| fallback::call(default_to_now(call))),
-    (&["EPOCH_MS"], |call| if call.ty(0).is_number() { from_milliseconds(call) } else { to_milliseconds(call) }),
+    (&["EPOCH_MS"], |mut call| {
+        call.arguments = call.arguments.into_iter().map(days_as_interval).collect::<SqlResult<_>>()?;
+        if call.ty(0).is_number() { from_milliseconds(call) } else { to_milliseconds(call) }
+    }),
     (&["TIMEZONE"], at_time_zone),
     (&["DATEADD"], |call| shift_date(call, Add)),
     (&["DATESUB"], |call| shift_date(call, Subtract)),
@@ -95,10 +102,11 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     let (name, is_timestamp) = (call.name, *call.ty(2) == Type::Timestamp);
     let is_date = |spelled: &str| spelled.trim().len() <= "2026-01-31".len();
     let spelled = call.arguments.get(2).filter(|time| time.ty.is_text() && !constant_text(time).is_some_and(is_date)).cloned();
+    let form = if let Type::TimeText(form) = call.ty(2) { *form } else { TimeForm::Instant };
     let shifted = shift(call, operator, &Type::Timestamp)?;
     let Some(spelled) = spelled else { return if is_timestamp { Ok(shifted) } else { to_date(shifted, name) } };
     let forms = vec![spelled, cast_to(to_date(shifted.clone(), name)?, &Type::String)?, cast_to(shifted, &Type::String)?];
-    Ok(Expr::strict_call("IN THE FORM OF", Type::TimeText, forms, move |forms| {
+    Ok(Expr::strict_call("IN THE FORM OF", Type::TimeText(form), forms, move |forms| {
         Ok(forms[if is_date(text(&forms[0])) { 1 } else { 2 }].clone())
     }))
 }
@@ -147,13 +155,36 @@ fn to_milliseconds(call: Call) -> SqlResult<Expr> {
     call.takes(&[Timestamp])?.build(Type::BigInt, |values| Ok(integer(&values[0]).into()))
 }
 
-/// Converts an instant to a time zone's local time.
-fn at_time_zone(call: Call) -> SqlResult<Expr> {
+/// Converts an instant to a time zone's local time, or a local time in that zone to an instant.
+fn at_time_zone(mut call: Call) -> SqlResult<Expr> {
+    if let [_, time] = &mut call.arguments[..]
+        && time.as_constant().is_none()
+        && matches!(time.ty, Type::String | Type::TimeText(TimeForm::Instant))
+    {
+        let message = "AT TIME ZONE reads a text without an offset as UTC here; cast it to TIMESTAMPTZ, or to TIMESTAMP for a local time";
+        let check = call.context.warnings.when(message.to_owned(), |values| time_form(text(&values[0])) == TimeForm::Local);
+        *time = check.on_value(time.clone());
+    }
+    // Schemas use TIMESTAMP for both kinds, and `AT TIME ZONE 'UTC'` says that a column is in UTC.
+    let declares_utc = matches!(&call.arguments[..], [zone, time] if constant_text(zone).is_some_and(|zone| zone.eq_ignore_ascii_case("UTC")) && time.ty == Type::Timestamp && time.as_constant().is_none());
     let call = call.takes(&[Text, Timestamp])?;
+    let is_local = call.arguments[1].origin == Origin::LocalTime;
     let unknown = |name: &str| format!("Unknown time zone {}. Name one like 'Europe/Paris' or '+01:00'", excerpt(name));
-    let zones = CompiledArg::new(&call.arguments[0], move |name| ZoneId::parse(name).map_err(|_| unknown(name)))?;
-    call.build(Type::Timestamp, move |values| {
+    let zones = CompiledArg::new(&call.arguments[0], move |name| {
+        ZoneId::parse(name).or_else(|_| ZoneId::parse(&name.to_uppercase())).map_err(|_| unknown(name))
+    })?;
+    let converted = Expr::strict_call(if is_local { "FROM ZONE" } else { "TO ZONE" }, Type::Timestamp, call.arguments, move |values| {
         let ms = integer(&values[1]);
-        zones.with(&values[0], |zone| ms.checked_add(zone.offset_at(ms) * 1000).map(Value::Timestamp).ok_or_else(out_of_range))
-    })
+        zones.with(&values[0], |zone| {
+            let seconds = if is_local { -offset_of_local_time(zone, ms) } else { zone.offset_at(ms) };
+            ms.checked_add(seconds * 1000).map(Value::Timestamp).ok_or_else(out_of_range)
+        })
+    });
+    Ok(converted.with_origin(if is_local || declares_utc { Origin::Plain } else { Origin::LocalTime }))
+}
+
+/// As in PostgreSQL, a skipped time has the offset before the change, and a repeated one that after.
+fn offset_of_local_time(zone: &ZoneId, local_ms: i64) -> i64 {
+    let later = zone.offset_at(local_ms.saturating_add(DAY_MS));
+    zone.offset_at(local_ms.saturating_sub(later * 1000))
 }

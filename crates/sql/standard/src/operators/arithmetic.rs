@@ -27,8 +27,7 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
             check_bytes(parts[0].len() + parts[1].len()).map(|()| parts.concat().into())
         }));
     }
-    let is_temporal =
-        |ty: &Type| matches!(ty, Type::Date | Type::Time | Type::Timestamp | Type::TimeText | Type::DateText | Type::Interval);
+    let is_temporal = |ty: &Type| matches!(ty, Type::Date | Type::Time | Type::Timestamp | Type::TimeText(_) | Type::Interval);
     if is_temporal(&left.ty) || is_temporal(&right.ty) {
         return time_arithmetic::arithmetic(operator, left, right);
     }

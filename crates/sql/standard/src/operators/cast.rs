@@ -20,6 +20,7 @@ use super::time_text::{parse_instant, time_of_day};
 use super::values::{check_value_size, collect_array, double, excerpt, integer, items, no_value, text};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
+use crate::origin::Origin;
 use crate::types::Type;
 
 /// Converts a value that is not NULL.
@@ -33,15 +34,17 @@ pub(super) enum DecimalRounding {
 }
 
 pub(crate) fn cast(value: Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> {
+    let origin = if *to == CastType::Sql(SqlType::Timestamp) { Origin::LocalTime } else { Origin::Plain };
     let (to, digits) = match to {
         CastType::Sql(to) => (Type::from(to), DecimalRounding::Rounded),
-        CastType::AnyDecimal if matches!(value.ty, Type::Decimal { .. }) => return Ok(value),
+        CastType::AnyDecimal if matches!(value.ty, Type::Decimal { .. }) => return Ok(value.with_origin(origin)),
         CastType::AnyDecimal => (ANY_DECIMAL, DecimalRounding::Kept),
+        CastType::Instant => (Type::Timestamp, DecimalRounding::Rounded),
         CastType::Interval => (Type::Interval, DecimalRounding::Kept),
     };
     // A cast to STRING can only hit the size limit, which TRY_CAST must not hide.
     let is_try = is_try && to != Type::String;
-    build_cast(value, to, digits, is_try)
+    Ok(build_cast(value, to, digits, is_try)?.with_origin(origin))
 }
 
 /// Casts without rounding to the scale of a DECIMAL.
@@ -84,7 +87,7 @@ pub(crate) fn to_date(value: Expr, user: &str) -> SqlResult<Expr> {
 
 fn to_date_or_timestamp(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
     let advice = match value.ty {
-        Type::Null | Type::String | Type::TimeText | Type::DateText | Type::Date | Type::Timestamp => return cast_to(value, to),
+        Type::Null | Type::String | Type::TimeText(_) | Type::Date | Type::Timestamp => return cast_to(value, to),
         ref ty if ty.is_number() => "Convert milliseconds since 1970 with FROM_UNIXTIME, and seconds with TO_TIMESTAMP.",
         _ => "Pass a DATE, a TIMESTAMP or a string that contains one.",
     };
@@ -110,7 +113,7 @@ pub(crate) fn to_integer(value: Expr, to: &Type) -> SqlResult<Expr> {
 
 pub(super) fn is_identity_cast(from: &Type, to: &Type, digits: DecimalRounding) -> bool {
     match (from, to) {
-        (Type::Null, _) | (Type::TimeText | Type::DateText, Type::String) => true,
+        (Type::Null, _) | (Type::TimeText(_), Type::String | Type::TimeText(_)) => true,
         (Type::Decimal { .. }, Type::Decimal { .. }) => digits == DecimalRounding::Kept,
         (Type::Array(from), Type::Array(to)) => is_identity_cast(from, to, digits),
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
@@ -151,8 +154,8 @@ pub(super) fn conversion(from: &Type, to: &Type, digits: DecimalRounding) -> Opt
         (Type::Struct(from), Type::Struct(to)) => struct_conversion(from, to, digits),
         (Type::Bytes, _) => None,
         (_, Type::String) => to_text(from),
-        (Type::String | Type::TimeText | Type::DateText, Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Null) => None,
-        (Type::String | Type::TimeText | Type::DateText, _) => {
+        (Type::String | Type::TimeText(_), Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Null) => None,
+        (Type::String | Type::TimeText(_), _) => {
             let to = to.clone();
             conversion_from_fn(move |value| {
                 let unreadable = || Failure::NoValue(format!("Cannot read {} as {to}", excerpt(text(value))));
@@ -204,7 +207,7 @@ fn struct_conversion(from: &[(Name, Type)], to: &[(Name, Type)], digits: Decimal
 /// Formats values as a cast in a streaming query does.
 fn to_text(from: &Type) -> Option<Conversion> {
     let from = from.clone();
-    if matches!(from, Type::Array(_) | Type::Map(..) | Type::Struct(_)) {
+    if from.is_nested() {
         let cast = ExprKind::Cast { value: Box::new(stream_plan::operand(0)), to: SqlType::String };
         let compiled = stream_plan::compile(&cast.into(), &[display_type(&from)], &Settings::default()).ok()?;
         return conversion_from_fn(move |value| stream_plan::evaluate(&compiled, &[to_display_value(value, &from)?]));
@@ -237,7 +240,7 @@ fn from_text(text: &str, to: &Type, digits: DecimalRounding) -> Option<Value> {
         }
         Type::Decimal { .. } => to_decimal(&decimals::parse(text)?.into(), to, digits).ok(),
         Type::Bytes => as_in_streams(SqlType::Bytes),
-        Type::TimeText | Type::DateText => parse_instant(text).map(|_| text.into()),
+        Type::TimeText(_) => parse_instant(text).map(|_| text.into()),
         Type::Timestamp => ms().map(Value::Timestamp).or_else(|| as_in_streams(SqlType::Timestamp)),
         Type::Date => ms().map(|ms| Value::Date(ms.div_euclid(DAY_MS) as i32)).or_else(|| as_in_streams(SqlType::Date)),
         Type::Time => time_of_day(text).map(|micros| micros / 1000).or_else(ms).map(|ms| Value::Time(ms.rem_euclid(DAY_MS) as i32)),

@@ -7,7 +7,7 @@ use ottla_sql_language::{Name, SqlError, SqlResult};
 use super::cast::{DecimalRounding, cast_to, is_identity_cast};
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::common_decimal_type;
-use super::time_text::parse_instant;
+use super::time_text::{parse_instant, time_form};
 use super::values::excerpt;
 use crate::expression::Expr;
 use crate::types::Type;
@@ -38,7 +38,7 @@ fn is_implicit(from: &Type, to: &Type, is_constant: bool) -> bool {
         (Type::Null, _)
         | (Type::Integer, Type::BigInt)
         | (Type::Date, Type::Timestamp)
-        | (Type::TimeText | Type::DateText, Type::String) => true,
+        | (Type::TimeText(_), Type::String | Type::TimeText(_)) => true,
         (Type::Integer | Type::BigInt | Type::Decimal { .. }, Type::Decimal { .. } | Type::Double) => true,
         (Type::Array(from), Type::Array(to)) => is_implicit(from, to, is_constant),
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
@@ -67,8 +67,8 @@ fn find_field_type<'a>(fields: &'a [(Name, Type)], name: &Name, expected: usize)
 
 pub(super) fn conversion_hint(left: &Type, right: &Type) -> &'static str {
     match (left, right) {
-        (Type::BigInt, Type::Timestamp | Type::Date | Type::TimeText | Type::DateText)
-        | (Type::Timestamp | Type::Date | Type::TimeText | Type::DateText, Type::BigInt) => {
+        (Type::BigInt, Type::Timestamp | Type::Date | Type::TimeText(_))
+        | (Type::Timestamp | Type::Date | Type::TimeText(_), Type::BigInt) => {
             "Convert milliseconds since 1970 to a time with FROM_UNIXTIME."
         }
         _ => "Convert a value with CAST or TRY_CAST.",
@@ -83,8 +83,8 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     let has_time_text = values.iter().any(|value| value.ty.is_time_text());
     let (mut common, mut are_constants) = (Type::Null, true);
     for value in values.iter_mut().filter(|value| value.ty != Type::Null) {
-        if has_time_text && constant_text(value).and_then(parse_instant).is_some() {
-            value.ty = Type::TimeText;
+        if has_time_text && let Some(text) = constant_text(value).filter(|text| parse_instant(text).is_some()) {
+            value.ty = Type::TimeText(time_form(text));
         }
         let is_constant = value.as_constant().is_some();
         common = common_type((&common, are_constants), (&value.ty, is_constant)).ok_or_else(|| {
@@ -104,11 +104,10 @@ pub(super) fn common_type((left, left_is_constant): Operand, (right, right_is_co
         (Type::Double, other) | (other, Type::Double) if other.is_number() => Type::Double,
         _ if left.is_integer() && right.is_integer() => Type::BigInt,
         _ if left.is_number() && right.is_number() => common_decimal_type(left, right),
+        (Type::TimeText(left), Type::TimeText(right)) => Type::TimeText(*left.max(right)),
+        _ if left.is_date() && right.is_date() => Type::Date,
         _ if left.is_text() && right.is_text() => Type::String,
-        (
-            Type::Date | Type::Timestamp | Type::TimeText | Type::DateText,
-            Type::Date | Type::Timestamp | Type::TimeText | Type::DateText,
-        ) => Type::Timestamp,
+        (Type::Date | Type::Timestamp | Type::TimeText(_), Type::Date | Type::Timestamp | Type::TimeText(_)) => Type::Timestamp,
         _ if left.is_text() && string_coerces_to(right, left_is_constant) => right.clone(),
         _ if right.is_text() && string_coerces_to(left, right_is_constant) => left.clone(),
         (Type::Array(left), Type::Array(right)) => Type::array(inner(left, right)?),

@@ -7,16 +7,17 @@ use ottla_wire::internal::SharedSort;
 use super::cast::{DecimalRounding, cast_to, conversion};
 use super::common_type::{coerce, common_type, conversion_hint, unify};
 use super::constants::{constant_text, parse_if_numeric};
-use super::decimals::ANY_DECIMAL;
+use super::decimals::{self, ANY_DECIMAL};
 use super::interval::Interval;
 use super::leaves::{map_leaf_types, map_leaves};
 use super::nested;
+use super::time_arithmetic::days_as_interval;
 use super::time_text::parse_instant;
 use super::values::{excerpt, integer, items, text};
 use crate::expression::{Expr, Kind};
 use crate::function::{Failure, Function, Outcome};
 use crate::ordering;
-use crate::types::Type;
+use crate::types::{TimeForm, Type};
 
 const MAX_LINEAR_SEARCH_ITEMS: usize = 8;
 /// The maximum node count of an expression that is re-evaluated for each list item.
@@ -29,8 +30,8 @@ pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> 
 
 /// Coerces both operands for [`ordering::compare`], preferably the constant, to allow pushdown.
 pub(crate) fn coerce_operands(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
-    let left = coerce_constant(left, &right);
-    let right = coerce_constant(right, &left);
+    let left = coerce_constant(coerce_inferred(left, &right)?, &right);
+    let right = coerce_constant(coerce_inferred(right, &left)?, &left);
     if is_instant(&left) && is_instant(&right) && (left.ty.is_time_text() || right.ty.is_time_text()) {
         return Ok((microseconds(left)?, microseconds(right)?));
     }
@@ -46,6 +47,21 @@ pub(crate) fn coerce_operands(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)
     Ok((converted(left)?, converted(right)?))
 }
 
+/// Lets the other operand decide how to compare a value whose type nobody declared.
+fn coerce_inferred(value: Expr, other: &Expr) -> SqlResult<Expr> {
+    if other.ty == Type::Interval || constant_text(other).is_some_and(|text| decimals::parse(text).is_none()) {
+        return days_as_interval(value);
+    }
+    if !value.is_inferred_text() || !other.ty.is_number() {
+        return Ok(value);
+    }
+    Ok(Expr::strict_call("AS NUMBER", ANY_DECIMAL, vec![value], |values| {
+        let advice = "Put the number in quotes, or convert the text with TRY_CAST.";
+        let failure = || Failure::Fatal(format!("Cannot compare {} to a number. {advice}", excerpt(text(&values[0]))));
+        decimals::parse(text(&values[0]).trim()).map(Value::from).ok_or_else(failure)
+    }))
+}
+
 /// Coerces a constant to the other operand's type, if that is lossless.
 fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
     let constant = if other.ty.is_number() { parse_if_numeric(constant) } else { constant };
@@ -53,7 +69,7 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
     if let Some(micros) = constant_text(&constant).and_then(parse_instant) {
         // A TIMESTAMP would lose the microseconds.
         let is_time = other.ty.is_time_text() || other.ty == Type::Timestamp && micros % 1000 != 0;
-        return if is_time { Expr { ty: Type::TimeText, ..constant } } else { constant };
+        return if is_time { Expr { ty: Type::TimeText(TimeForm::Instant), ..constant } } else { constant };
     }
     let can_narrow = match (&constant.ty, &other.ty) {
         _ if other.as_constant().is_some() || value.is_null() => false,
@@ -73,7 +89,7 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
 }
 
 fn is_instant(side: &Expr) -> bool {
-    matches!(side.ty, Type::TimeText | Type::DateText | Type::Date | Type::Timestamp)
+    matches!(side.ty, Type::TimeText(_) | Type::Date | Type::Timestamp)
 }
 
 fn microseconds(side: Expr) -> SqlResult<Expr> {
@@ -86,7 +102,7 @@ fn microseconds(side: Expr) -> SqlResult<Expr> {
 
 /// Returns whether values can be equal although they print differently.
 pub(crate) fn needs_normalization(ty: &Type) -> bool {
-    ty.contains(&|inner| matches!(inner, Type::TimeText | Type::DateText | Type::Interval | Type::Map(..)))
+    ty.contains(&|inner| matches!(inner, Type::TimeText(_) | Type::Interval | Type::Map(..)))
 }
 
 /// Returns the sort and group key: a time string's instant, or an interval's length.
@@ -103,7 +119,7 @@ pub(crate) fn sort_key(value: Expr) -> Expr {
 pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
     map_leaves(value, ty, true, &|leaf, ty| match ty {
         Type::Interval => Ok(Interval::from_value(leaf).length().into()),
-        Type::TimeText | Type::DateText => {
+        Type::TimeText(_) => {
             let unreadable = || Failure::NoValue(format!("Cannot read {} as TIMESTAMP", excerpt(text(leaf))));
             parse_instant(text(leaf)).map(Value::BigInt).ok_or_else(unreadable)
         }
@@ -143,10 +159,20 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
 /// Like ksqlDB, allows `string IN (1, 2)` by converting the numeric constants to strings.
 fn comparable_item(value: &Expr, item: &Expr) -> SqlResult<(Expr, Expr)> {
     let can_be_text = value.ty == Type::String && item.as_constant().is_some() && (item.ty.is_number() || item.ty == Type::Boolean);
+    if can_be_text && value.is_inferred_text() && item.ty.is_number() {
+        // A string that is not a number matches no item, and must not fail the query.
+        let number = Expr::strict_call("NORMALIZE NUMBER", Type::String, vec![value.clone()], |values| Ok(normalize_number(&values[0])));
+        let item = cast_to(item.clone(), &Type::String)?;
+        return Ok((number, Expr::constant(item.as_constant().map(normalize_number), Type::String)));
+    }
     match coerce_operands(value.clone(), item.clone()) {
         Err(_) if can_be_text => coerce_operands(value.clone(), cast_to(item.clone(), &Type::String)?),
         sides => sides,
     }
+}
+
+fn normalize_number(value: &Value) -> Value {
+    decimals::parse(text(value).trim()).map_or_else(|| value.clone(), |number| number.normalized().to_string().into())
 }
 
 fn in_set(wanted: Expr, ty: Type, mut members: Vec<Value>) -> Expr {
@@ -175,7 +201,8 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
         Type::Null => Type::Null,
         other => return Err(SqlError::new(format!("ANY and ALL need an ARRAY or a subquery, not {other}. Use IN for a list of values."))),
     };
-    let value = if item.is_time_text() { coerce_constant(value, &Expr::constant(Value::Null, Type::TimeText)) } else { value };
+    let value =
+        if item.is_time_text() { coerce_constant(value, &Expr::constant(Value::Null, Type::TimeText(TimeForm::Instant))) } else { value };
     let Some(common) = common_type((&value.ty, value.as_constant().is_some()), (&item, false)) else {
         return Err(SqlError::new(format!("Cannot compare {} to {item}. {}", value.ty, conversion_hint(&value.ty, &item))));
     };

@@ -73,7 +73,7 @@ pub(crate) fn nearest_integer(number: &BigDecimal) -> Option<i64> {
     (integer_digit_count(number) <= 19).then(|| number.with_scale_round(0, RoundingMode::HalfUp).to_i64())?
 }
 
-pub(super) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal) -> Outcome<BigDecimal> {
+pub(crate) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal) -> Outcome<BigDecimal> {
     compute_with_scale(operator, left, right, 0)
 }
 

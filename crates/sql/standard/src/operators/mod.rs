@@ -30,4 +30,6 @@ pub(crate) use self::comparison::{coerce_operands, compare, in_array, in_list, k
 pub(crate) use self::constants::literal;
 pub(crate) use self::nested::{array, field, map, structure, subscript};
 pub(crate) use self::presentation::to_display_expr;
+pub(crate) use self::time_arithmetic::days_as_interval;
 pub use self::time_text::is_time_text;
+pub(crate) use self::time_text::time_form;

@@ -51,9 +51,8 @@ pub(crate) fn structure(fields: Vec<(Name, Expr)>) -> SqlResult<Expr> {
 
 /// As in ksqlDB, constants become strings if other elements are strings that cannot be coerced.
 fn unify_elements(elements: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
-    let is_nested = |ty: &Type| matches!(ty, Type::Array(_) | Type::Map(..) | Type::Struct(_));
     let can_be_text =
-        |element: &Expr| element.ty.is_text() || element.ty == Type::Null || element.as_constant().is_some() && !is_nested(&element.ty);
+        |element: &Expr| element.ty.is_text() || element.ty == Type::Null || element.as_constant().is_some() && !element.ty.is_nested();
     if !elements.iter().any(|element| element.ty.is_text()) || !elements.iter().all(can_be_text) {
         return unify(elements);
     }

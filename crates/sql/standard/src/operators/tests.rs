@@ -18,7 +18,7 @@ use super::*;
 use crate::evaluation::Frame;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::functions::{self, Context};
-use crate::types::Type;
+use crate::types::{TimeForm, Type};
 
 /// 2024-03-07T10:20:30.456Z
 const NOW_MS: i64 = 1_709_806_830_456;
@@ -58,13 +58,13 @@ impl Binder {
     }
 
     fn call(&mut self, name: &str, syntax: &[ast::Expr], mut arguments: Vec<Expr>) -> SqlResult<Expr> {
-        let context = Context { settings: &Settings::default(), now_ms: NOW_MS, is_continuous: false };
+        let context = Context { settings: &Settings::default(), now_ms: NOW_MS, is_continuous: false, warnings: Default::default() };
         match (name, syntax.first().map(|first| &first.kind)) {
             ("COL" | "ISO", _) => {
                 let (id, value) = (ColumnId(self.columns), self.frame.evaluate(&arguments[0]).unwrap());
                 self.columns += 1;
                 self.frame.set(id, value);
-                Ok(Expr::column(id, if name == "ISO" { Type::TimeText } else { arguments.remove(0).ty }))
+                Ok(Expr::column(id, if name == "ISO" { Type::TimeText(TimeForm::Instant) } else { arguments.remove(0).ty }))
             }
             ("TRY", Some(ExprKind::Cast { value, to })) => cast(self.bind(value)?, &CastType::Sql(to.clone()), true),
             ("NUMERIC", _) => cast(arguments.remove(0), &CastType::AnyDecimal, false),

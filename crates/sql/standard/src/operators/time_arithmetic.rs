@@ -5,7 +5,7 @@ use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::ast::ArithmeticOperator::{Add, Divide, Multiply, Subtract};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::cast::{to_integer, to_timestamp};
+use super::cast::{cast_to, to_integer, to_timestamp};
 use super::common_type::coerce;
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::{self, exact};
@@ -15,13 +15,14 @@ use super::time_text;
 use super::values::{checked_integer, integer};
 use crate::expression::Expr;
 use crate::function::Outcome;
-use crate::types::Type;
+use crate::origin::Origin;
+use crate::types::{TimeForm, Type};
 
 /// Binds arithmetic in which at least one operand is a time or an interval.
 pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
     let left = coerce_literal(left, operator, &right.ty)?;
     let right = coerce_literal(right, operator, &left.ty)?;
-    let is_moment = |ty: &Type| matches!(ty, Type::Date | Type::Timestamp | Type::TimeText | Type::DateText | Type::String);
+    let is_moment = |ty: &Type| matches!(ty, Type::Date | Type::Timestamp | Type::TimeText(_) | Type::String);
     let is_count = |ty: &Type| ty.is_integer() || matches!(ty, Type::Decimal { scale: 0, .. });
     let is_swapped = match operator {
         Add => is_moment(&right.ty) || right.ty == Type::Time && left.ty == Type::Interval,
@@ -34,6 +35,9 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     let call = |name: &str, ty: Type, operands: Vec<Expr>, body: fn(ArithmeticOperator, &Value, &Value) -> Outcome| {
         Ok(Expr::strict_call(&format!("{name} {symbol}"), ty, operands, move |values| body(operator, &values[0], &values[1])))
     };
+    let is_shift = matches!(operator, Add | Subtract);
+    let left = if is_shift && right.ty == Type::Interval { days_as_interval(left)? } else { left };
+    let right = if is_shift && !(left.ty.is_date() && is_count(&right.ty)) { days_as_interval(right)? } else { right };
     match (operator, &left.ty, &right.ty) {
         (Add | Subtract, Type::Interval, Type::Interval) => call("INTERVAL", Type::Interval, vec![left, right], sum_of_intervals),
         (Multiply | Divide, Type::Interval, factor) if factor.is_number() => {
@@ -41,21 +45,29 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         }
         (Add | Subtract, Type::Time, Type::Interval) => call("TIME", Type::Time, vec![left, right], shifted_time),
         (Add | Subtract, moment, Type::Interval) if is_moment(moment) => {
-            call("TIMESTAMP", Type::Timestamp, vec![to_timestamp(left, symbol)?, right], shifted_timestamp)
+            let start =
+                if moment.is_date() { to_timestamp(left, symbol)?.with_origin(Origin::LocalTime) } else { to_timestamp(left, symbol)? };
+            call("TIMESTAMP", Type::Timestamp, vec![start, right], shifted_timestamp)
         }
-        (Add | Subtract, Type::Date, days) if is_count(days) => {
-            call("DATE", Type::Date, vec![left, to_integer(right, &Type::BigInt)?], shifted_date)
+        (Add | Subtract, date, days) if date.is_date() && is_count(days) => {
+            call("DATE", Type::Date, vec![cast_to(left, &Type::Date)?, to_integer(right, &Type::BigInt)?], shifted_date)
         }
-        (Add | Subtract, Type::TimeText | Type::DateText, days) if is_count(days) => {
+        (Add | Subtract, Type::TimeText(_), days) if is_count(days) => {
             let days = arithmetic(Multiply, Expr::constant(Interval::DAY, Type::Interval), right)?;
             arithmetic(operator, left, days)
         }
-        (Add, Type::Date, Type::Time) => call("DATE AND TIME", Type::Timestamp, vec![left, right], |_, date, time| {
-            Ok(Value::Timestamp(integer(date) * DAY_MS + integer(time)))
-        }),
+        (Add, date, Type::Time) if date.is_date() => call(
+            "DATE AND TIME",
+            Type::Timestamp,
+            vec![cast_to(left, &Type::Date)?.with_origin(Origin::LocalTime), right],
+            |_, date, time| Ok(Value::Timestamp(integer(date) * DAY_MS + integer(time))),
+        ),
         (Subtract, Type::Date, Type::Date) => call("DAYS", Type::Integer, vec![left, right], |_, later, earlier| {
             checked_integer(Some(integer(later) - integer(earlier)), true)
         }),
+        (Subtract, later, earlier) if later.is_date() && earlier.is_date() => {
+            Ok(arithmetic(Subtract, cast_to(left, &Type::Date)?, cast_to(right, &Type::Date)?)?.with_origin(Origin::DayCount))
+        }
         (Subtract, Type::Time, Type::Time) => call("SPAN", Type::Interval, vec![left, right], time_difference),
         (Subtract, later, earlier) if is_moment(later) && is_moment(earlier) => {
             call("SPAN", Type::Interval, vec![to_timestamp(left, symbol)?, to_timestamp(right, symbol)?], time_difference)
@@ -64,9 +76,14 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     }
 }
 
+/// Converts a difference of inferred dates, so that a query for timestamps also works on dates.
+pub(crate) fn days_as_interval(value: Expr) -> SqlResult<Expr> {
+    if value.origin == Origin::DayCount { arithmetic(Multiply, Expr::constant(Interval::DAY, Type::Interval), value) } else { Ok(value) }
+}
+
 fn error_hint(left: &Type, right: &Type) -> &'static str {
     match (left, right) {
-        (Type::BigInt, Type::Interval | Type::Timestamp | Type::TimeText | Type::DateText) | (Type::Interval, Type::BigInt) => {
+        (Type::BigInt, Type::Interval | Type::Timestamp | Type::TimeText(_)) | (Type::Interval, Type::BigInt) => {
             "Convert milliseconds since 1970 to a time with FROM_UNIXTIME."
         }
         (Type::Interval, Type::Interval) => "Convert an interval to seconds with EPOCH.",
@@ -85,6 +102,7 @@ fn coerce_literal(operand: Expr, operator: ArithmeticOperator, other: &Type) -> 
         Type::Time if operator == Subtract && time_text::time_of_day(text).is_some() => Type::Time,
         _ if time_text::parse_instant(text).is_none() => Type::Interval,
         Type::Date => Type::Date,
+        Type::TimeText(TimeForm::Date) if time_text::time_form(text) == TimeForm::Date => Type::Date,
         _ => Type::Timestamp,
     };
     coerce(operand, &to)

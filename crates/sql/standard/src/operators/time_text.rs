@@ -2,12 +2,23 @@
 
 use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
 
+use crate::types::TimeForm;
+
 const SECOND_US: i64 = 1_000_000;
 
 /// Returns whether a string is a date, with or without a time: `2026-03-07`, `2026-03-07 14:30` or
 /// `2026-03-07T14:30:00.123456+01:00`.
 pub fn is_time_text(text: &str) -> bool {
     Reader { rest: text.as_bytes(), is_strict: true }.instant().is_some()
+}
+
+/// Returns the form of a valid time string.
+pub(crate) fn time_form(text: &str) -> TimeForm {
+    match text.split_once(':') {
+        None => TimeForm::Date,
+        Some((_, rest)) if rest.contains(['Z', 'z', 'U', 'u', '+', '-']) => TimeForm::Instant,
+        Some(_) => TimeForm::Local,
+    }
 }
 
 /// Parses microseconds since 1970. Accepts loose forms such as `2026-3-7 9:30 UTC`.

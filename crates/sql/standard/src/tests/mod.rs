@@ -3,6 +3,7 @@
 mod answers;
 mod grouping_sets;
 mod ksql_clauses;
+mod postgresql;
 mod reading;
 mod rejections;
 
@@ -11,7 +12,7 @@ use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::standard::parse_query;
 use ottla_sql_language::{NoTypes, PSEUDO_COLUMNS, Row, Value};
 
-use crate::{Entry, Host, Limits, PlannedQuery, Role, Scan, Table, TableColumn, Type, plan};
+use crate::{Entry, Host, Limits, PlannedQuery, Role, Scan, Table, TableColumn, TimeForm, Type, plan};
 
 #[derive(Default)]
 struct MockHost {
@@ -128,11 +129,20 @@ fn sample() -> MockHost {
     let times = ["2026-01-01T10:00:00.5Z", "2026-01-01T10:00:00Z", "2026-01-01T11:00:00+02:00"];
     let tags = [Value::array(["a", "b"].map(Value::from)), Value::array([]), Value::Null];
     let events = times.into_iter().zip(tags).zip(1_i64..).map(|((at, tags), id)| vec![at.into(), tags, Value::structure([id.into()])]);
-    let columns =
-        [("T", Type::TimeText), ("TAGS", Type::array(Type::String)), ("USER", Type::Struct([("ID".into(), Type::BigInt)].into()))];
+    let columns = [
+        ("T", Type::TimeText(TimeForm::Instant)),
+        ("TAGS", Type::array(Type::String)),
+        ("USER", Type::Struct([("ID".into(), Type::BigInt)].into())),
+    ];
     memory.add("EVENTS", SourceKind::Stream, &columns, events);
     let noon = ["2026-01-01T14:00:00+02:00", "2026-01-01T12:00:00Z"].map(|text| vec![text.into()]);
-    memory.add("NOON", SourceKind::Stream, &[("T", Type::TimeText)], noon);
+    memory.add("NOON", SourceKind::Stream, &[("T", Type::TimeText(TimeForm::Instant))], noon);
+    let date = Type::TimeText(TimeForm::Date);
+    let columns =
+        [("PRICE", Type::BigInt), ("FEE", Type::String), ("ZIP", Type::String), ("DUE", date), ("SEEN", Type::TimeText(TimeForm::Local))];
+    let sales = [(25, ["99.50", "20095", "2026-03-04", "2026-03-01T09:00"]), (8, ["108.50", "01067", "2026-03-02", "2026-03-01T10:00"])];
+    memory.add("shop_sales", SourceKind::Stream, &columns, sales.map(|(price, texts)| [vec![Value::BigInt(price)], row(&texts)].concat()));
+    memory.tables.last_mut().unwrap().columns.iter_mut().for_each(|column| column.is_inferred = column.role == Role::Value);
     memory
 }
 

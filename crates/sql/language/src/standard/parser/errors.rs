@@ -29,7 +29,6 @@ const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
     (&["NOT", "REGEXP"], "REGEXP", USE_LIKE_HINT),
     (&["RLIKE"], "RLIKE", USE_LIKE_HINT),
     (&["GLOB"], "GLOB", USE_LIKE_HINT),
-    (&["->>"], "The operator ->>", "Write column.field, or EXTRACTJSONFIELD(text, '$.field') for JSON in a text."),
     (&["COLLATE"], "COLLATE", "To ignore case, compare or sort by LOWER(text)."),
     (&["FOR", "UPDATE"], "FOR UPDATE", "Remove the locking clause: queries take no locks."),
     (&["FOR", "SHARE"], "FOR SHARE", "Remove the locking clause: queries take no locks."),

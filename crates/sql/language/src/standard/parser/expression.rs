@@ -104,6 +104,10 @@ fn next_operator(parser: &Parser<'_>) -> Option<(Precedence, OperatorParser)> {
         "~" | "~*" | "!~" | "!~*" => (Precedence::Text, regular_expression),
         "::" => (Precedence::Suffix, parse_cast),
         "[" => (Precedence::Suffix, parse_subscript),
+        "->>" => (Precedence::Suffix, parse_json_step),
+        "->" if matches!(parser.ahead(1).kind, TokenKind::String | TokenKind::Integer) || parser.is_any(1, &["-", "("]) => {
+            (Precedence::Suffix, parse_json_step)
+        }
         "." | "->" if !parser.ahead(1).is("*") => (Precedence::Suffix, field),
         _ if comparison_operator(token).is_some() => (Precedence::Comparison, comparison),
         _ if token.is("OR") => (Precedence::Or, parse_logical),
@@ -183,6 +187,14 @@ fn field(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
     parser.advance();
     let field = parser.identifier()?;
     node(parser, ExprKind::Field { base, field }, start)
+}
+
+fn parse_json_step(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
+    let Token { text, place, .. } = parser.advance();
+    parser.descend()?;
+    let key = primary(parser, parser.peek().place)?;
+    parser.leave();
+    call_node(parser, text, place, vec![*base, *key], start)
 }
 
 fn comparison_operator(token: &Token<'_>) -> Option<ComparisonOperator> {

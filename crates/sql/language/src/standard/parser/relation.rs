@@ -16,10 +16,30 @@ pub(super) fn from_clause(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     while parser.peek().is(",") {
         let start = parser.advance().place;
         let right = joined_tables(parser)?;
-        left = finish_join(parser, unconditional_join(JoinKind::Inner, left, right, start))?;
+        left = comma_join(parser, left, right, start)?;
     }
     parser.end_subtree(siblings);
     Ok(left)
+}
+
+/// Reads `a, b JOIN LATERAL c` as `(a, b) JOIN LATERAL c`, so that `c` can use `a`.
+fn comma_join(parser: &mut Parser<'_>, left: Relation, right: Relation, start: Span) -> SqlResult<Relation> {
+    match (has_lateral(&right), right) {
+        (true, Relation::Join(mut join))
+            if matches!(join.kind, JoinKind::Inner | JoinKind::Left) && !matches!(join.condition, JoinCondition::Natural) =>
+        {
+            join.left = comma_join(parser, left, join.left, start)?;
+            finish_join(parser, join)
+        }
+        (_, right) => finish_join(parser, unconditional_join(JoinKind::Inner, left, right, start)),
+    }
+}
+
+fn has_lateral(relation: &Relation) -> bool {
+    match relation {
+        Relation::Join(join) => has_lateral(&join.left) || has_lateral(&join.right),
+        other => matches!(other, Relation::Derived { is_lateral: true, .. }),
+    }
 }
 
 fn unconditional_join(kind: JoinKind, left: Relation, right: Relation, start: Span) -> Box<Join> {
@@ -113,7 +133,7 @@ fn condition(parser: &mut Parser<'_>, join: &mut Join) -> SqlResult<()> {
 
 fn table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let rest = match () {
-        () if parser.is_at_subquery() => parse_derived_table,
+        () if parser.is_at_subquery() || parser.is_at(0, &["LATERAL", "("]) => parse_derived_table,
         () if parser.peek().is("(") => parenthesized,
         () if parser.is_name(0) && parser.ahead(1).is("(") => function,
         () if parser.is_name(1) && parser.ahead(2).is("(") && parser.eat("LATERAL") => function,
@@ -124,9 +144,10 @@ fn table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
 
 fn parse_derived_table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let start = parser.peek().place;
+    let is_lateral = parser.eat("LATERAL");
     let query = subquery(parser)?;
     let place = parser.since(start);
-    Ok(Relation::Derived { query, alias: alias(parser)?, place })
+    Ok(Relation::Derived { is_lateral, query, alias: alias(parser)?, place })
 }
 
 fn parenthesized(parser: &mut Parser<'_>) -> SqlResult<Relation> {
@@ -142,13 +163,6 @@ fn parenthesized(parser: &mut Parser<'_>) -> SqlResult<Relation> {
 }
 
 fn function(parser: &mut Parser<'_>) -> SqlResult<Relation> {
-    if parser.peek().is("LATERAL") {
-        return Err(unsupported(
-            parser.peek().place,
-            "LATERAL before a subquery",
-            "Write a join, or a subquery among the selected columns.",
-        ));
-    }
     let Identifier { name, place } = parser.identifier()?;
     parser.advance();
     let arguments = parser.list_until(")", expression)?;
@@ -158,7 +172,9 @@ fn function(parser: &mut Parser<'_>) -> SqlResult<Relation> {
 }
 
 fn parse_named_table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
-    Ok(Relation::Named { name: dots_to_underscores(topic(parser)?), alias: alias(parser)? })
+    let name = topic(parser)?;
+    let dotted = name.name.contains('.').then(|| name.name.clone());
+    Ok(Relation::Named { name: dots_to_underscores(name), dotted, alias: alias(parser)? })
 }
 
 /// Parses a topic name, which the lexer may have split into several tokens.

@@ -46,15 +46,21 @@ pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
         && (parser.is_any(0, &DECIMAL_TYPE_NAMES) || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
 }
 
-/// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` truncates.
+/// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` and `CHAR(n)` truncate.
 pub(super) fn cast_to(parser: &mut Parser<'_>, value: Box<Expr>, is_try: bool, start: Span) -> SqlResult<Box<Expr>> {
-    let length = parser.ahead(2).text.parse::<i32>().ok().filter(|_| parser.is_at(0, &["VARCHAR", "("]) && parser.ahead(3).is(")"));
+    // The JSON operators take strings and nested values as they are.
+    if find_custom_type(parser, &parser.peek().text.to_ascii_uppercase()).is_none() && (parser.eat("JSON") || parser.eat("JSONB")) {
+        return Ok(value);
+    }
+    let words = 1 + usize::from(parser.ahead(1).is("VARYING"));
+    let has_length = parser.is_any(0, &["VARCHAR", "CHAR", "CHARACTER"]) && parser.ahead(words).is("(") && parser.ahead(words + 2).is(")");
+    let length = parser.ahead(words + 1).text.parse::<i32>().ok().filter(|_| has_length);
     let Some(length) = length else {
         let to = cast_type(parser)?;
         return node(parser, ExprKind::Cast { value, to, is_try }, start);
     };
     let place = parser.advance().place;
-    parser.parenthesized(|parser| integer(parser, "the size of a type"))?;
+    parser.position += words + 2;
     let text = node(parser, ExprKind::Cast { value, to: CastType::Sql(SqlType::String), is_try }, start)?;
     call_node(parser, "LEFT", place, vec![*text, Expr { kind: ExprKind::Literal(length.into()), place }], start)
 }
@@ -71,7 +77,10 @@ pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
             parser.advance();
             Ok(to)
         }
-        None => sql_type(parser).map(CastType::Sql),
+        None => {
+            let has_zone = parser.peek().is("TIMESTAMPTZ") || parser.ahead(if parser.ahead(1).is("(") { 4 } else { 1 }).is("WITH");
+            sql_type(parser).map(|to| if has_zone && to == SqlType::Timestamp { CastType::Instant } else { CastType::Sql(to) })
+        }
     }
 }
 
