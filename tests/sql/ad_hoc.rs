@@ -44,6 +44,11 @@ fn records_outside_the_sample_decide_the_types_too() {
     // The first rows are emitted long before the outliers in the middle are read.
     let rows = place.rows("SELECT n FROM t");
     assert_eq!((rows.len(), &*rows[0]), (RECORD_COUNT, "{N:1.0}"));
+    // With too little memory to hold the rows, the query checks the records ahead.
+    for (column, first) in [("n", "{\"N\":1.0}"), ("o.x", "{\"X\":1}")] {
+        let out = place.ok(&format!("ottla sql --max-memory 8 --output json 'SELECT {column} FROM t'"));
+        assert_eq!((out.lines().count(), out.lines().next()), (RECORD_COUNT, Some(first)));
+    }
     let ran = place.ask("SELECT n FROM t LIMIT 20000");
     assert_eq!((ran.code, ran.out.lines().count()), (Some(1), 20_000), "{}", ran.err);
     assert!(ran.err.contains("offset 15000") && ran.err.contains("N DOUBLE") && ran.err.contains("incomplete"), "{}", ran.err);
@@ -69,7 +74,7 @@ fn a_field_that_a_query_does_not_name_does_not_matter() {
     }
     assert_eq!(place.rows("SELECT SUM(id) s FROM grown"), ["{S:2}"]);
     assert_eq!(place.rows("SELECT COUNT(*) n FROM grown"), ["{N:2}"]);
-    assert_eq!(place.ask("SELECT x FROM grown").code, Some(1));
+    assert_eq!(place.rows("SELECT x FROM grown"), ["{X:1.0}", "{X:1.5}"]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod guarantees;
 mod offsets;
 mod progress;
 mod pulls;
+mod records;
 mod routes;
 mod servers;
 mod shell;

@@ -177,14 +177,14 @@ fn print_shows_avro_without_the_names_of_its_branches() {
 }
 
 #[test]
-fn a_changed_sign_and_an_unknown_field_of_protobuf_are_warned_of() {
+fn an_unknown_field_of_protobuf_is_warned_of() {
     let place = TestEnv::start_with(&["schema-registry", "sql"]);
     place.ok("echo 'message M { optional uint64 n = 1; }' >m.proto; ottla schemas register m.proto --subject t-value");
     // The record has the largest uint64, and then a field 2.
     let record = r"\0\0\0\0\1\0\10\377\377\377\377\377\377\377\377\377\1\20\1";
     place.ok(&format!("kafka-topics --create --topic t; printf '{record}\\n' | kafka-console-producer --topic t"));
     let asked = place.run("ottla sql 'SELECT n FROM t'");
-    assert!(asked.out.contains("-1") && asked.err.contains("M.n has a value of 2^63 or more"), "{asked:?}");
+    assert!(asked.out.contains("18446744073709551615") && asked.err.contains("fields that its schema lacks"), "{asked:?}");
     let printed = place.run("ottla sql $SERVER 'PRINT t FROM BEGINNING LIMIT 1'");
     assert!(printed.err.contains("a value has fields that its schema lacks") && !printed.out.contains("lacks"), "{printed:?}");
 }
@@ -287,15 +287,14 @@ fn a_query_skips_aborted_records_and_reports_an_open_transaction() {
 }
 
 #[test]
-fn a_query_uses_the_latest_columns_and_reports_omitted_fields() {
+fn a_query_matches_protobuf_fields_by_number() {
     let place = TestEnv::start_with(&["schema-registry"]);
     for (fields, value) in [("string old = 1;", "old"), ("string new = 1; int32 n = 2;", "new"), ("string old = 1;", "old")] {
         std::fs::write(place.home.path().join("m.proto"), format!("syntax = \"proto3\"; message M {{ {fields} }}")).unwrap();
         place.ok(&format!(r#"echo '{{"{value}": "x"}}' | ottla produce renamed --create --value-schema m.proto"#));
     }
-    assert_eq!(place.rows("SELECT * FROM renamed"), ["{NEW:null,N:null}", "{NEW:null,N:null}", "{NEW:x,N:0}"]);
-    let ran = place.ask("SELECT n FROM renamed");
-    assert_eq!(ran.err.matches("has a schema with the field OLD").count(), 1, "{ran:?}");
+    assert_eq!(place.rows("SELECT * FROM renamed"), ["{NEW:x,N:0}"; 3]);
+    assert_eq!(place.rows("SELECT COUNT(old) n FROM renamed"), ["{N:2}"]);
 }
 
 #[test]
@@ -325,15 +324,13 @@ fn a_query_never_silently_omits_fields_of_a_key_or_open_schema() {
         std::fs::write(place.home.path().join("v.avsc"), r#""int""#).unwrap();
         place.ok(&format!("echo '{key}|1' | ottla produce narrowed --create -f '%k|%s' --key-schema k.avsc --value-schema v.avsc"));
     }
-    let ran = place.ask("SELECT * FROM narrowed");
-    assert_eq!(ran.err.matches("has a schema with the field ROWKEY->REGION").count(), 1, "{ran:?}");
+    assert_eq!(place.rows("SELECT * FROM narrowed"), ["{ROWKEY:{ID:1,REGION:eu},ROWVAL:1}", "{ROWKEY:{ID:1,REGION:null},ROWVAL:1}"]);
 
     let choice = r#"{"oneOf": [{"type": "object", "properties": {"y": {"type": "integer"}}}, {"type": "string"}]}"#;
     let schema = format!(r#"{{"type": "object", "properties": {{"u": {choice}, "m": {{"type": "object"}}}}}}"#);
     std::fs::write(place.home.path().join("v.json"), schema).unwrap();
     place.ok(r#"echo '{"u": {"y": 1}, "m": {"x": 1}}' | ottla produce loose --create --value-schema v.json"#);
-    let ran = place.ask("SELECT * FROM loose");
-    assert!(ran.err.contains("has the field 'x'"), "{ran:?}");
+    assert_eq!(place.rows("SELECT m, EXTRACTJSONFIELD(u, '$.y') y FROM loose"), ["{M:{X:1},Y:1}"]);
 }
 
 #[test]

@@ -12,10 +12,6 @@ use crate::json::{as_json, coerce};
 /// The maximum number of digits in an inferred integer.
 const MAX_DIGITS: u32 = 38;
 pub(crate) const DATE_LENGTH: usize = "2026-01-31".len();
-
-pub(crate) fn has_utc_offset(time: &str) -> bool {
-    time.bytes().skip(DATE_LENGTH).any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'))
-}
 /// The length of a decimal of about 1,000 digits.
 const MAX_BASE64_DECIMAL: usize = 560;
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
@@ -194,4 +190,8 @@ pub(crate) fn is_truncated(json: &Json<'_>, sql_type: &SqlType) -> bool {
 
 pub(crate) fn fits_decimal(number: &str) -> bool {
     is_integer(number) && number.len() <= MAX_DIGITS as usize
+}
+
+pub(crate) fn has_utc_offset(time: &str) -> bool {
+    time.bytes().skip(DATE_LENGTH).any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'))
 }

@@ -62,6 +62,9 @@ pub trait Host {
     /// Replaces the current scan. Within its bounds, a rescan must yield the same record sequence.
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()>;
 
+    /// Returns an upper bound on the number of records in a scan.
+    fn max_records(&self, scan: &Scan) -> u64;
+
     /// Reads the next record's columns into `row`. Returns `None` at the end.
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>>;
 

@@ -91,6 +91,10 @@ impl Host for WarningHost<'_> {
         self.host.begin(scan)
     }
 
+    fn max_records(&self, scan: &Scan) -> u64 {
+        self.host.max_records(scan)
+    }
+
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>> {
         self.flush()?;
         self.host.next(row)

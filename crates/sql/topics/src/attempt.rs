@@ -223,6 +223,10 @@ impl Host for Attempt<'_, '_> {
         Ok(())
     }
 
+    fn max_records(&self, scan: &Scan) -> u64 {
+        self.tasks.iter().find(|task| task.is_for(scan)).map_or(u64::MAX, |task| task.size)
+    }
+
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>> {
         while let Some(scanning) = &mut self.scanning {
             scanning.has_record = scanning.reading.advance();

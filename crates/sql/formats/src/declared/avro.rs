@@ -80,11 +80,9 @@ fn scalar(own: &avro::Node) -> Node {
         (Kind::Int, "time-millis") | (Kind::Long, "time-micros") => SqlType::Time,
         (Kind::Int, _) => or_connect(SqlType::Integer),
         (Kind::Long, "timestamp-millis") => SqlType::Timestamp,
-        (
-            Kind::Long,
-            "timestamp-micros" | "timestamp-nanos" | "local-timestamp-millis" | "local-timestamp-micros" | "local-timestamp-nanos",
-        ) => {
-            return Node::Scalar(InferredType::Times);
+        (Kind::Long, "timestamp-micros" | "timestamp-nanos") => return Node::Scalar(InferredType::Times),
+        (Kind::Long, "local-timestamp-millis" | "local-timestamp-micros" | "local-timestamp-nanos") => {
+            return Node::Scalar(InferredType::LocalTimes);
         }
         (Kind::Long, _) => or_connect(SqlType::BigInt),
         (Kind::Float | Kind::Double, _) => SqlType::Double,

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_data::json::{DIALECT, decode_text};
-use ottla_java::json::{Json, Parser, SyntaxError};
+use ottla_java::json::{Json, Parser};
 use ottla_serdes::internal::Part;
 use ottla_sql_language::{Entries, SqlType, Value, is_system_column};
 use ottla_wire::protocol::batch::RecordHeader;
@@ -18,7 +18,7 @@ use crate::decimals;
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
 use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, declared_value, fits_decimal, has_utc_offset, is_truncated};
-use crate::json::{as_json, exact_double, skip};
+use crate::json::{Cursor, as_json, exact_double, skip};
 use crate::layout::java_map;
 
 /// The number of short strings that are interned to save allocations.
@@ -158,22 +158,37 @@ impl Root {
             }
             Root::Columns(fields) => {
                 let text = decode_text(bytes).map_err(RecordError::bad_record)?;
-                let mut parser = Parser::new(&text, DIALECT);
-                if parser.peek() != Some(b'{') {
+                let mut cursor = Cursor::new(&text);
+                if !cursor.sign(b'{') {
                     return Err(RecordError::bad_record("It is not a JSON object"));
                 }
-                fields.read(&mut parser, 0, row, context).and_then(|()| parser.end()).map_err(RecordError::bad_record)
+                fields.read(&mut cursor, 0, row, context).filter(|()| cursor.rest().is_empty()).ok_or_else(|| syntax_error(&text))
             }
             Root::Bare(name, node) => {
-                let mut parser = Parser::new(json_text(part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?, DIALECT);
+                let text = json_text(part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?;
+                let mut cursor = Cursor::new(text);
                 let read = match node {
-                    Some(node) => node.read(&mut parser, 0, name, context).map(|value| row[0] = value),
-                    None => skip(&mut parser, 0),
+                    Some(node) => node.read(&mut cursor, 0, name, context).map(|value| row[0] = value),
+                    None => cursor.skip_value(0),
                 };
-                read.and_then(|()| parser.end()).map_err(RecordError::bad_record)
+                read.filter(|()| cursor.rest().is_empty()).ok_or_else(|| syntax_error(text))
             }
         }
     }
+}
+
+/// Explains why the cursor has rejected a record.
+#[cold]
+fn syntax_error(text: &str) -> RecordError {
+    let mut parser = Parser::new(text, DIALECT);
+    let error = skip(&mut parser, 0).and_then(|()| parser.end()).err();
+    error.map_or_else(|| RecordError::bad_record("Its arrays and objects nest too deep"), RecordError::bad_record)
+}
+
+/// Consumes the comma or the closing bracket after an item. Returns true for the bracket.
+#[inline(always)]
+fn closes(cursor: &mut Cursor<'_>, bracket: u8) -> Option<bool> {
+    if cursor.sign(b',') { Some(false) } else { cursor.sign(bracket).then_some(true) }
 }
 
 fn is_opened(name: &str, interest: &UsedFields) -> bool {
@@ -193,11 +208,11 @@ impl Fields {
         }
     }
 
-    fn read(&mut self, parser: &mut Parser<'_>, depth: usize, values: &mut [Value], context: &mut Context) -> Result<(), SyntaxError> {
-        parser.eat(b'{');
-        let (mut is_closed, mut expected) = (parser.eat(b'}'), 0);
+    /// Reads an object after its opening brace.
+    fn read(&mut self, cursor: &mut Cursor<'_>, depth: usize, values: &mut [Value], context: &mut Context) -> Option<()> {
+        let (mut is_closed, mut expected) = (cursor.sign(b'}'), 0);
         while !is_closed {
-            let name = parser.name()?;
+            let name = cursor.name()?;
             // Try the expected position before hashing: field order rarely varies between records.
             let place = match self.list.get(expected) {
                 Some((spelling, _)) if **spelling == *name => Some(expected),
@@ -207,20 +222,20 @@ impl Fields {
                 Some(place) => {
                     expected = place + 1;
                     match &mut self.list[place].1 {
-                        Some(node) => values[place] = node.read(parser, depth + 1, &name, context)?,
-                        None => skip(parser, depth + 1)?,
+                        Some(node) => values[place] = node.read(cursor, depth + 1, &name, context)?,
+                        None => cursor.skip_value(depth + 1)?,
                     }
                 }
                 None => {
                     if (self.is_whole || context.interest.names(&name)) && !(depth == 0 && is_system_column(&name)) {
                         context.surprise.member.get_or_insert_with(|| name.to_string());
                     }
-                    skip(parser, depth + 1)?;
+                    cursor.skip_value(depth + 1)?;
                 }
             }
-            is_closed = parser.closes(b'}')?;
+            is_closed = closes(cursor, b'}')?;
         }
-        Ok(())
+        Some(())
     }
 }
 
@@ -240,39 +255,45 @@ impl Node {
     }
 
     /// Decodes one value. `name` is the name of the innermost enclosing field.
-    fn read(&mut self, parser: &mut Parser<'_>, depth: usize, name: &str, context: &mut Context) -> Result<Value, SyntaxError> {
-        match (self, parser.peek()) {
+    fn read(&mut self, cursor: &mut Cursor<'_>, depth: usize, name: &str, context: &mut Context) -> Option<Value> {
+        match (self, cursor.rest().first()) {
             (Node::Struct(fields), Some(b'{')) => {
+                cursor.sign(b'{');
                 let mut values = vec![Value::Null; fields.list.len()];
-                fields.read(parser, depth, &mut values, context)?;
-                Ok(Value::Struct(values.into()))
+                fields.read(cursor, depth, &mut values, context)?;
+                Some(Value::Struct(values.into()))
             }
             (Node::Array(item), Some(b'[')) => {
-                parser.eat(b'[');
-                let (mut items, mut is_closed) = (Vec::new(), parser.eat(b']'));
+                cursor.sign(b'[');
+                let (mut items, mut is_closed) = (Vec::new(), cursor.sign(b']'));
                 while !is_closed {
-                    items.push(item.read(parser, depth + 1, name, context)?);
-                    is_closed = parser.closes(b']')?;
+                    items.push(item.read(cursor, depth + 1, name, context)?);
+                    is_closed = closes(cursor, b']')?;
                 }
-                Ok(Value::Array(items.into()))
+                Some(Value::Array(items.into()))
             }
             (Node::Map(value), Some(b'{')) => {
-                parser.eat(b'{');
-                let (mut entries, mut is_closed) = (Entries::new(), parser.eat(b'}'));
+                cursor.sign(b'{');
+                let (mut entries, mut is_closed) = (Entries::new(), cursor.sign(b'}'));
                 while !is_closed {
-                    entries.insert(Value::from(&*parser.name()?), value.read(parser, depth + 1, name, context)?);
-                    is_closed = parser.closes(b'}')?;
+                    entries.insert(Value::from(&*cursor.name()?), value.read(cursor, depth + 1, name, context)?);
+                    is_closed = closes(cursor, b'}')?;
                 }
-                Ok(java_map(entries, !context.has_schemas))
+                Some(java_map(entries, !context.has_schemas))
             }
             (node, first) => {
+                if matches!(node, Node::Scalar(InferredType::BigInt | InferredType::Declared(SqlType::BigInt)))
+                    && let Some(number) = cursor.plain_integer()
+                {
+                    return Some(Value::BigInt(number));
+                }
                 if matches!(first, Some(b'{' | b'[')) {
                     // Check the depth from the record's root; the tree parser would count only from
                     // here.
-                    skip(&mut Parser::new(parser.rest(), DIALECT), depth)?;
+                    Cursor::clone(cursor).skip_value(depth)?;
                 }
-                let json = parser.value()?;
-                Ok(node.value(&json, name, context).unwrap_or_else(|| context.record_mismatch(name)))
+                let json = cursor.plain_text().map(|text| Json::String(text.into())).or_else(|| cursor.value())?;
+                Some(node.value(&json, name, context).unwrap_or_else(|| context.record_mismatch(name)))
             }
         }
     }

@@ -12,18 +12,18 @@ const MAX_DIGITS: usize = 18;
 
 /// A position in JSON text. A `plain_*` method that finds no match does not advance it.
 #[derive(Clone, Copy)]
-pub(super) struct Cursor<'a> {
+pub(crate) struct Cursor<'a> {
     text: &'a str,
     pub(super) at: usize,
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(text: &'a str) -> Cursor<'a> {
+    pub(crate) fn new(text: &'a str) -> Cursor<'a> {
         Cursor { text, at: 0 }
     }
 
     #[inline(always)]
-    pub(super) fn rest(&self) -> &'a [u8] {
+    pub(crate) fn rest(&self) -> &'a [u8] {
         &self.text.as_bytes()[self.at..]
     }
 
@@ -33,7 +33,7 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn skip_space(&mut self) {
+    pub(crate) fn skip_space(&mut self) {
         while matches!(self.byte(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
         }
@@ -41,7 +41,7 @@ impl<'a> Cursor<'a> {
 
     /// Skips a comma, a colon or a brace, and the white space around it.
     #[inline(always)]
-    pub(super) fn sign(&mut self, sign: u8) -> bool {
+    pub(crate) fn sign(&mut self, sign: u8) -> bool {
         if self.byte() != Some(sign) {
             self.skip_space();
             if self.byte() != Some(sign) {
@@ -54,7 +54,7 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn word(&mut self, word: &str) -> bool {
+    pub(crate) fn word(&mut self, word: &str) -> bool {
         let is_next = self.rest().starts_with(word.as_bytes());
         self.at += if is_next { word.len() } else { 0 };
         is_next
@@ -67,7 +67,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads an ASCII string that contains no escapes.
     #[inline(always)]
-    pub(super) fn plain_text(&mut self) -> Option<&'a str> {
+    pub(crate) fn plain_text(&mut self) -> Option<&'a str> {
         let inside = self.rest().strip_prefix(b"\"")?;
         let length = unescaped_ascii_len(inside);
         if inside.get(length) != Some(&b'"') {
@@ -80,7 +80,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads an integer in canonical form that fits `T`.
     #[inline(always)]
-    pub(super) fn plain_integer<T: TryFrom<i64>>(&mut self) -> Option<T> {
+    pub(crate) fn plain_integer<T: TryFrom<i64>>(&mut self) -> Option<T> {
         let is_negative = self.byte() == Some(b'-');
         let digits = &self.rest()[usize::from(is_negative)..];
         let (mut number, mut count) = (0_i64, 0);
@@ -100,19 +100,26 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a field name and the following colon.
-    pub(super) fn name(&mut self) -> Option<Cow<'a, str>> {
+    #[inline(always)]
+    pub(crate) fn name(&mut self) -> Option<Cow<'a, str>> {
         match self.plain_text() {
             Some(name) => self.sign(b':').then_some(name.into()),
             None => self.parse(Parser::name).inspect(|_| self.skip_space()),
         }
     }
 
-    pub(super) fn value(&mut self) -> Option<Json<'a>> {
+    pub(crate) fn value(&mut self) -> Option<Json<'a>> {
         self.parse(Parser::value)
     }
 
-    pub(super) fn skip_value(&mut self) -> Option<()> {
-        if self.plain_text().is_some() || self.plain_integer::<i64>().is_some() { Some(()) } else { self.parse(|parser| skip(parser, 1)) }
+    /// Skips a value nested `depth` levels deep.
+    #[inline]
+    pub(crate) fn skip_value(&mut self, depth: usize) -> Option<()> {
+        if self.plain_text().is_some() || self.plain_integer::<i64>().is_some() {
+            Some(())
+        } else {
+            self.parse(|parser| skip(parser, depth))
+        }
     }
 
     fn parse<T>(&mut self, read: impl FnOnce(&mut Parser<'a>) -> Result<T, SyntaxError>) -> Option<T> {

@@ -12,7 +12,7 @@ use ottla_data::json::{DIALECT, decode_leading_text};
 use ottla_java::json::{self, Parser};
 use ottla_sql_language::{Column, Field, Row, Value};
 
-pub(crate) use self::cursor::skip;
+pub(crate) use self::cursor::{Cursor, skip};
 use self::read::Reader;
 pub(crate) use self::read::{as_json, coerce, exact_double};
 use self::scan::{FieldUse, Scanner};

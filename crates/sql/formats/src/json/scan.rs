@@ -127,7 +127,7 @@ impl Scanner {
             false => self.find(&name.to_uppercase()).filter(|place| self.slots[*place].ignores_case),
         };
         if place.is_none() {
-            cursor.skip_value()?;
+            cursor.skip_value(1)?;
         }
         Some((cursor, place))
     }

@@ -36,7 +36,17 @@ impl Binder<'_> {
             self.check_text_order(&mut sides);
         }
         let [first, second] = sides;
+        self.check_base64(&first, &second);
         compare(operator, first, second)
+    }
+
+    /// Warns if BYTES, such as a header, are compared with a string.
+    pub(super) fn check_base64(&self, left: &Expr, right: &Expr) {
+        if matches!((&left.ty, &right.ty), (Type::Bytes, Type::String) | (Type::String, Type::Bytes)) {
+            self.context.warnings.add(
+                "a string that is compared with BYTES is read as Base64; write TO_BYTES('text', 'utf8') or TO_BYTES('dGV4dA==', 'base64')",
+            );
+        }
     }
 
     fn bind_row_comparison(&mut self, operator: ComparisonOperator, lefts: &[syntax::Expr], rights: &[syntax::Expr]) -> SqlResult<Expr> {

@@ -105,6 +105,7 @@ impl Binder<'_> {
             )),
             ExprKind::In { value, list } => {
                 let (value, list) = (self.expression(value)?, self.all(list)?);
+                list.iter().for_each(|item| self.check_base64(&value, item));
                 if list.len() <= 8 || list.iter().any(|item| item.as_constant().is_none()) {
                     self.parts += value.walk().count().saturating_mul(list.len());
                 }

@@ -1,13 +1,15 @@
 //! Materializes SQLite's input tables, and intermediate results that it would recompute.
 
 use anyhow::bail;
+use ottla_sql_language::Value;
 use ottla_sql_language::ast::ComparisonOperator;
 
 use super::blocks::{SelectBlock, TempTable, names};
 use super::reading::{Reader, Store};
 use super::statements::SqliteGenerator;
+use super::streaming::Pipeline;
 use crate::expression::{ColumnId, Expr, Kind};
-use crate::plan::{Grouping, Op, Plan, Read, SortKey};
+use crate::plan::{Grouping, Op, Plan, SortKey, WindowFunction};
 
 /// A recursive CTE that exceeds this many rows is treated as infinite.
 const MAX_RECURSION_ROWS: u64 = 10_000_000;
@@ -31,7 +33,11 @@ impl SqliteGenerator<'_> {
         Ok((filled, TempTable { name, columns, rows }))
     }
 
-    pub(super) fn read(&mut self, read: &Read, first: Option<(&[SortKey], usize)>) -> anyhow::Result<TempTable> {
+    pub(super) fn pipeline<'p>(&mut self, plan: &'p Plan) -> anyhow::Result<Option<Pipeline<'p>>> {
+        Pipeline::load(plan, &self.program.needed, &mut self.reader)
+    }
+
+    pub(super) fn read(&mut self, read: &Pipeline<'_>, first: Option<(&[SortKey], usize)>) -> anyhow::Result<TempTable> {
         let fill = |reader: &mut Reader<'_>, store: Store<'_>| match first {
             Some(first) => reader.store_top_n(read, first, store),
             None => reader.store_all(read, store),
@@ -41,12 +47,34 @@ impl SqliteGenerator<'_> {
 
     /// Tries in-memory aggregation. Returns `None` to fall back to SQLite.
     pub(super) fn grouped_in_memory(&mut self, grouping: &Grouping, input: &Plan) -> anyhow::Result<Option<TempTable>> {
-        let Op::Read(read) = &input.op else { return Ok(None) };
-        if !grouping.calls.iter().all(|(_, call)| read.is_sorted_by_keys(&call.order)) {
+        let is_sorted = |order: &[SortKey]| order.is_empty() || matches!(&input.op, Op::Read(read) if read.is_sorted_by_keys(order));
+        if !grouping.calls.iter().all(|(_, call)| is_sorted(&call.order)) {
             return Ok(None);
         }
+        let Some(read) = &self.pipeline(input)? else { return Ok(None) };
         let columns = grouping.keys.iter().copied().chain(grouping.calls.iter().map(|(id, _)| *id)).collect();
         self.table(columns, |reader, store| reader.store_groups(read, grouping, store)).map(|(fits, table)| fits.then_some(table))
+    }
+
+    /// Computes a window that only serves `ROW_NUMBER() = 1`, as in "the latest row of each key".
+    fn first_rows(&mut self, filter: &Plan, window: &Plan) -> anyhow::Result<Option<SelectBlock>> {
+        let (Op::Filter(conditions), Op::Window(calls), [input]) = (&filter.op, &window.op, &window.inputs[..]) else { return Ok(None) };
+        let [(number, call)] = &calls[..] else { return Ok(None) };
+        let keeps_first = |condition: &Expr| {
+            matches!(condition.kind, Kind::Compare(ComparisonOperator::Equal | ComparisonOperator::LessThanOrEqual))
+                && condition.arguments[0].as_column() == Some(*number)
+                && condition.arguments[1].as_constant() == Some(&Value::BigInt(1))
+        };
+        let is_plain =
+            call.function == WindowFunction::Positional("row_number") && !call.partition.is_empty() && has_constant_result(window);
+        if !is_plain || !conditions.iter().any(keeps_first) {
+            return Ok(None);
+        }
+        let Some(read) = &self.pipeline(input)? else { return Ok(None) };
+        let (is_exact, table) = self.table(read.outputs.clone(), |reader, store| reader.store_firsts(read, call, store))?;
+        let computed = vec![(*number, if is_exact { "1".to_owned() } else { self.window_call(call)? })];
+        let block = SelectBlock { computed, is_closed: true, ..SelectBlock::from_table(table) };
+        Ok(Some(if has_constant_result(filter) { block } else { SelectBlock::from_table(self.stored(&block)?) }))
     }
 
     fn stored(&mut self, block: &SelectBlock) -> anyhow::Result<TempTable> {
@@ -71,7 +99,12 @@ impl SqliteGenerator<'_> {
 
     /// Materializes the uncorrelated inputs of a correlated subquery, so that they run once.
     pub(super) fn input_of(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<SelectBlock> {
-        if let (Op::Limit { order, skip, take: Some(take) }, Op::Read(read)) = (&plan.op, &input.op) {
+        if let Some(block) = self.first_rows(plan, input)? {
+            return Ok(block);
+        }
+        if let Op::Limit { order, skip, take: Some(take) } = &plan.op
+            && let Some(read) = &self.pipeline(input)?
+        {
             return self
                 .read(read, Some((order, skip.saturating_add(*take).try_into().unwrap_or(usize::MAX))))
                 .map(SelectBlock::from_table);

@@ -1,13 +1,16 @@
 //! Runs a plan. Each `Read` fills a table of a temporary database, and SQLite does the rest.
 //!
-//! SQLite must store rows to sort or group them. [`reading`] has three single-table fast paths:
-//! streaming, hash aggregation while the groups fit in memory, and storing only the top N rows.
+//! SQLite must store rows to sort or group them. The fast paths in [`streaming`], [`hash_join`] and
+//! [`reduction`] avoid that while their data fits in memory.
 
 mod blocks;
 mod database;
+mod hash_join;
 mod inputs;
+mod key;
 mod memoize;
 mod reading;
+mod reduction;
 mod scalars;
 mod statements;
 mod streaming;
@@ -24,7 +27,7 @@ use crate::tables::Host;
 
 pub(crate) fn run(program: &QueryPlan, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
     if let Some(pipeline) = Pipeline::new(program) {
-        return pipeline.run(host, limits);
+        return pipeline.run(&program.shown, host, limits);
     }
     let reader = Reader::new(host, limits);
     let database = Database::open(limits)?;

@@ -7,6 +7,7 @@ use ottla_sql_language::standard::{FrameBound, FrameUnit, JoinKind, SetOperator}
 use super::blocks::{SelectBlock, TempTable, clause, join_with_and, name, names, order_by};
 use super::database::Database;
 use super::reading::Reader;
+use super::streaming::Pipeline;
 use crate::aggregates::Aggregate;
 use crate::expression::{ColumnId, Expr};
 use crate::plan::{AggregateCall, Grouping, Op, Plan, QueryPlan, Set, WindowCall, WindowFrame, WindowFunction, columns_of_order};
@@ -35,13 +36,19 @@ impl SqliteGenerator<'_> {
 
     pub(super) fn result(&mut self) -> anyhow::Result<String> {
         let QueryPlan { root, outputs, order, needed, .. } = self.program;
+        if let Some(mut pipeline) = self.pipeline(root)? {
+            let is_sorted = pipeline.is_sorted_by_keys(order);
+            pipeline.outputs.retain(|id| outputs.contains(id) || !is_sorted && order.iter().any(|key| key.column == *id));
+            let ending = if is_sorted { clause("ORDER BY", "rowid") } else { order_by(order) };
+            return Ok(SelectBlock::from_table(self.read(&pipeline, None)?).select(outputs) + &ending);
+        }
         let block = self.block(root)?.nest_if_needed(&columns_of_order(order).collect(), needed);
         Ok(block.select(outputs) + &order_by(order))
     }
 
     pub(super) fn block(&mut self, plan: &Plan) -> anyhow::Result<SelectBlock> {
         match (&plan.op, &plan.inputs[..]) {
-            (Op::Read(read), _) => self.read(read, None).map(SelectBlock::from_table),
+            (Op::Read(read), _) => self.read(&Pipeline::from_read(read), None).map(SelectBlock::from_table),
             (Op::Values { columns, rows }, _) => self.values(columns, rows),
             (Op::Working(columns), _) => Ok(SelectBlock { from: "working".to_owned(), columns: columns.clone(), ..SelectBlock::default() }),
             (Op::Shared { index, columns, .. }, _) => {
@@ -171,7 +178,7 @@ impl SqliteGenerator<'_> {
         Ok(format!("{function}({distinct}{}{}){}", names(&call.arguments), order_by(&call.order), filter(call.filter)))
     }
 
-    fn window_call(&mut self, call: &WindowCall) -> anyhow::Result<String> {
+    pub(super) fn window_call(&mut self, call: &WindowCall) -> anyhow::Result<String> {
         let is_sliding = call.frame.as_ref().is_some_and(|frame| frame.start != FrameBound::UnboundedPreceding);
         let function = match &call.function {
             WindowFunction::Positional(name) => (*name).to_owned(),

@@ -33,6 +33,10 @@ impl Host for MockHost {
         Ok(())
     }
 
+    fn max_records(&self, scan: &Scan) -> u64 {
+        self.records[scan.table].len() as u64
+    }
+
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>> {
         let scan = self.scans.last().unwrap();
         let Some((entry, values)) = self.records[scan.table].get(self.position) else { return Ok(None) };

@@ -61,6 +61,11 @@ fn fast_paths_agree_with_sqlite() {
         "SELECT n, COUNT(DISTINCT t), AVG(ROWOFFSET), COLLECT_LIST(t) FROM numbers GROUP BY n",
         "SELECT ROWOFFSET FROM numbers ORDER BY t DESC, n LIMIT 7 OFFSET 450",
         "SELECT ROWOFFSET FROM numbers ORDER BY t NULLS FIRST LIMIT 500",
+        "SELECT DISTINCT ON (t) t, n, ROWOFFSET FROM numbers ORDER BY t, n DESC",
+        "SELECT n, ROWOFFSET FROM numbers QUALIFY ROW_NUMBER() OVER (PARTITION BY n ORDER BY t DESC) = 1 AND ROWOFFSET > 9",
+        "SELECT a.n, b.ROWOFFSET FROM numbers a LEFT JOIN numbers b ON a.t = b.t AND b.n < 30 WHERE a.n < 50",
+        "SELECT b.t, COUNT(*), SUM(a.n + b.n) FROM numbers a JOIN numbers b ON a.n = b.n + 1 GROUP BY b.t",
+        "SELECT a.t, b.t FROM numbers a JOIN numbers b USING (n) ORDER BY a.t || b.t LIMIT 20",
     ] {
         assert_eq!(
             numbers().run_with_memory_limit(query, 1 << 30).unwrap(),
