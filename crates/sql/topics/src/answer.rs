@@ -49,7 +49,7 @@ pub(crate) fn run_ad_hoc_query(run: &QueryContext<'_>, text: &str, explains: boo
         let mut attempt = Attempt::new(run, &mut tables, &planned, &mentions.interest, &mut checks_ahead)?;
         if let Some(output) = followed_output.take() {
             attempt.output = output.resumed(planned.schema.clone(), follow_limit, attempt.tables())?;
-            attempt.tail = Some(Tail::new(run, &query, follow_limit.is_some()));
+            attempt.tail = Some(Tail::new(run, &query, &planned, follow_limit.is_some()));
         }
         // Print warnings before the rows, because the user may not wait for the end.
         let told = mixed_type_warnings(&attempt, &mentions);

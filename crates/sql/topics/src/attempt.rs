@@ -157,10 +157,7 @@ impl<'a, 't> Attempt<'a, 't> {
             table.sample_more(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
             return Err(RestartQuery.into());
         }
-        let needs_wider = is_wider
-            && (matches!(verdict, DecodeOutcome::Unreadable(_))
-                || !table.layout().reads_like(&watch.layout, |name| self.interest.names(name)));
-        if needs_wider && self.tail.as_ref().is_some_and(|tail| tail.prepare_resume(reading, table)) {
+        if is_wider && !output.is_held() && self.tail.as_ref().is_some_and(|tail| tail.prepare_resume(reading, table)) {
             return Err(RestartQuery.into());
         }
         if let Some(loss) = unknown.loss().filter(|_| !watch.has_warned_of_loss) {

@@ -2,9 +2,10 @@
 
 use std::time::Instant;
 
+use ottla_sql_language::Name;
 use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::standard::Query;
-use ottla_sql_standard::plan;
+use ottla_sql_standard::{PlannedQuery, plan};
 
 use crate::cluster::{OffsetRanges, PARTITION_CHECK_INTERVAL};
 use crate::reading::MergeReader;
@@ -17,6 +18,8 @@ pub(crate) struct Tail<'a> {
     run: &'a QueryContext<'a>,
     /// The query without its outermost LIMIT, which the output enforces.
     query: &'a Query,
+    /// The result's columns, which cannot change after the header is printed.
+    columns: Vec<Name>,
     /// Whether the plan counts rows, which a new plan would count again.
     counts_rows: bool,
     /// The followed partitions. `None` until the existing records are read.
@@ -25,9 +28,16 @@ pub(crate) struct Tail<'a> {
 }
 
 impl<'a> Tail<'a> {
-    pub(crate) fn new(run: &'a QueryContext<'a>, query: &'a Query, has_limit: bool) -> Tail<'a> {
+    pub(crate) fn new(run: &'a QueryContext<'a>, query: &'a Query, planned: &PlannedQuery, has_limit: bool) -> Tail<'a> {
         let limits = tokens(&run.request.text).filter(|token| token.is("LIMIT") || token.is("FETCH") || token.is("OFFSET")).count();
-        Tail { run, query, counts_rows: limits > usize::from(has_limit), partitions: None, checked: Instant::now() }
+        Tail {
+            run,
+            query,
+            columns: column_names(planned),
+            counts_rows: limits > usize::from(has_limit),
+            partitions: None,
+            checked: Instant::now(),
+        }
     }
 
     /// Waits briefly for new records. Call it whenever `reading` has none left.
@@ -47,7 +57,8 @@ impl<'a> Tail<'a> {
     /// Lets the next attempt start at the current record, for which `table` was widened. Returns
     /// false if the query cannot continue with those columns.
     pub(crate) fn prepare_resume(&self, reading: &MergeReader<'_>, table: &mut Table) -> bool {
-        let can_resume = !self.counts_rows && plan(self.query, &[table.layout().to_engine_table()], &self.run.settings.functions).is_ok();
+        let planned = plan(self.query, &[table.layout().to_engine_table()], &self.run.settings.functions);
+        let can_resume = !self.counts_rows && planned.is_ok_and(|planned| column_names(&planned) == self.columns);
         if can_resume {
             for (partition, start) in reading.next_offsets() {
                 let span = table.snapshot.spans.entry(partition).or_insert(0..0);
@@ -56,4 +67,8 @@ impl<'a> Tail<'a> {
         }
         can_resume
     }
+}
+
+fn column_names(planned: &PlannedQuery) -> Vec<Name> {
+    planned.schema.columns.iter().map(|column| column.name.clone()).collect()
 }
