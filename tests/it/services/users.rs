@@ -97,6 +97,9 @@ fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
     team.fails("ottla sql 'DROP STREAM orders' --profile safe", "read-only");
     // Another URL gets neither the profile's CA nor its password.
     team.fails(&format!("ottla connect status --url https://{} --ca certs/server/ca.pem", team.addresses[1]), "needs a login");
+    // Streams rejects unknown keys, but not the URLs in a client file.
+    let server = format!("exec ottla sql server --port 0 -b {} --command-config certs/users/admin/client.properties", team.addresses[0]);
+    drop(Process::start(&mut team.shell(&(server + " --override ksql.service.id=other")), "ready on"));
     team.ok(&team.steps[4]);
     wait_until("the old password is rejected", || team.open_ports("alice", &password) == 0);
     assert_eq!(team.open_ports("alice", &team.password_in("alice-new.properties")), 0);
@@ -157,6 +160,7 @@ fn the_documented_acls_suffice_for_each_task() {
     for command in ["connect status", "connect status ARCHIVE", "sql 'SHOW SINK CONNECTORS'", "sql 'DESCRIBE CONNECTOR ARCHIVE'"] {
         assert!(team.ok(&format!("ottla {command} --profile oncall")).contains("RUNNING"), "{command}");
     }
+    team.ok("! grep 'refused.*GET /connectors:' log");
     team.fails("ottla connect show ARCHIVE --profile oncall", "lacks DescribeConfigs");
     team.fails("ottla users add friend --profile oncall", "uthoriz");
 }

@@ -126,7 +126,7 @@ async fn the_long_overview_has_every_command_once() {
     assert!(overview.contains("\nGetting started:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
     let tools = tools();
     let mut expected =
-        vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve"];
+        vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve", "users"];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
     expected.extend(["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]);
     expected.extend([

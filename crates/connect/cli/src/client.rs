@@ -128,14 +128,6 @@ impl Client {
         }
     }
 
-    /// Returns the status of each connector, and its info if the user may read configs.
-    pub(crate) async fn expanded_connectors(&self) -> Result<Value, Failure> {
-        match self.send(Method::GET, "/connectors?expand=info&expand=status", None).await? {
-            (StatusCode::FORBIDDEN, _) => self.get("/connectors?expand=status").await,
-            (status, body) => self.check_status(status, body),
-        }
-    }
-
     async fn connector_part(&self, name: &str, below: &str) -> Result<Value, Failure> {
         if let Some(info) = self.find(&connector_path(name, below)).await? {
             return Ok(info);

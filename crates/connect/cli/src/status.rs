@@ -91,7 +91,7 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
         // The expanded list lacks a connector that has no status.
         names = json_array(&client.get("/connectors").await?).iter().map(|name| json_str(name).to_owned()).collect();
         names.shared_sort();
-        expanded = client.expanded_connectors().await?;
+        expanded = client.get("/connectors?expand=info&expand=status&optional=info").await?;
     }
     let all_progress = client.get("/progress").await.unwrap_or_default();
     let mut connectors = Vec::new();

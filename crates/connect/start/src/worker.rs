@@ -101,7 +101,10 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
     }
     securing::overlay(&mut all, securing::java_option_properties(|_| false)?)?;
     if let Some(path) = options.value("command-config")? {
-        all.extend(defaults::apply_to_all_clients(&properties_file(session, path)?));
+        let mut client = properties_file(session, path)?;
+        // Only profiles use the URLs of services.
+        client.retain(|key, _| !(key.starts_with("ottla.") && key.ends_with(".url")));
+        all.extend(defaults::apply_to_all_clients(&client));
     }
     options.conflict("port", &["listeners"])?;
     // Overriding the port must not disable TLS that the properties file enables.

@@ -132,19 +132,19 @@ fn table_snapshot(it: &Value) -> Value {
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let rest = call.clients().connect().await?;
-    let (names, expanded, progress, snapshot) =
-        tokio::join!(rest.get("/connectors"), rest.get("/connectors?expand=info&expand=status"), rest.get("/progress"), snapshot(call));
-    // A user who may not read configs still sees the states.
-    let expanded = match expanded {
-        Err(problem) if problem.cause == Cause::Denied => rest.get("/connectors?expand=status").await,
-        expanded => expanded,
-    };
+    let (names, expanded, progress, snapshot) = tokio::join!(
+        rest.get("/connectors"),
+        rest.get("/connectors?expand=info&expand=status&optional=info"),
+        rest.get("/progress"),
+        snapshot(call)
+    );
     let (names, expanded, progress) = (names?, expanded?, progress.unwrap_or_default());
     // Connect's expanded list omits connectors that have no status yet.
     let both = |name: &Value| {
         expanded.get(str_or_empty(name)).filter(|both| both.is_object()).cloned().unwrap_or_else(|| json!({"info": {"name": name}}))
     };
     let mut all: Vec<Value> = array_or_empty(&names).iter().map(both).collect();
+    // A user who may not read configs gets only the status, which has the name and type too.
     for both in all.iter_mut().filter(|both| both["info"].is_null()) {
         both["info"] = both["status"].clone();
     }

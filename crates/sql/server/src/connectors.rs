@@ -142,11 +142,7 @@ impl ConnectClient<'_> {
     }
 
     pub(crate) async fn list(&self, kind: Option<ConnectorKind>) -> Result<Value> {
-        let all = match self.get("/connectors?expand=info&expand=status", "Failed to list connectors").await {
-            // A user who may not read configs still sees the states.
-            Err(error) if error.code == FORBIDDEN => self.get("/connectors?expand=status", "Failed to list connectors").await?,
-            all => all?,
-        };
+        let all = self.get("/connectors?expand=info&expand=status&optional=info", "Failed to list connectors").await?;
         let type_of = |it: &Value| it.get("info").unwrap_or(&it["status"])["type"].clone();
         let wanted = all.as_object().into_iter().flatten().filter(|(_, it)| kind.is_none_or(|kind| type_of(it) == kind_name(kind)));
         let listed = wanted.map(|(name, it)| {

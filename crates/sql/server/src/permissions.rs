@@ -84,9 +84,8 @@ pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Stat
         Statement::AssertSchema { subject: Some(subject), .. } => authorize_topic(caller, Describe, names::topic_of(subject)),
         // The permission that Connect itself requires, unless the server has its own credentials.
         Statement::CreateConnector { .. } | Statement::DropConnector { .. } => authorize_cluster(caller, Alter),
-        Statement::DescribeConnector(_) | Statement::List(Listing::Connectors(_) | Listing::Properties) => {
-            authorize_cluster(caller, DescribeConfigs)
-        }
+        Statement::DescribeConnector(_) | Statement::List(Listing::Connectors(_)) => authorize_cluster(caller, Describe),
+        Statement::List(Listing::Properties) => authorize_cluster(caller, DescribeConfigs),
         Statement::CreateType { .. } | Statement::DropType { .. } => authorize_cluster(caller, Alter),
         _ => Ok(()),
     }

@@ -223,7 +223,9 @@ pub(super) fn state_dir(given: &Properties) -> Result<PathBuf, StreamsError> {
 pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result<(), StreamsError> {
     for (key, value) in given {
         let is_free = ["topic.", "client.tag.", "group.streams."].iter().any(|prefix| key.starts_with(prefix));
-        if settings.set(key, value)? || is_free || KNOWN_KEYS.contains(&key.as_str()) {
+        // Generated client files have the URLs of services, which only profiles use.
+        let is_service_url = key.starts_with("ottla.") && key.ends_with(".url");
+        if settings.set(key, value)? || is_free || is_service_url || KNOWN_KEYS.contains(&key.as_str()) {
             continue;
         }
         let prefix = CLIENT_PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)).unwrap_or_default();

@@ -28,7 +28,7 @@ pub(super) struct Connectors<'a> {
 
 impl Connectors<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
-        let (names, expansions) = (self.herder.connectors().await?, self.call.parameters("expand"));
+        let (names, expansions) = (self.herder.connectors().await?, self.expansions());
         if expansions.is_empty() {
             return Ok(ok(&json!(names)));
         }
@@ -46,6 +46,14 @@ impl Connectors<'_> {
             }
         }
         Ok(ok(&Value::Object(all)))
+    }
+
+    /// Returns the values of `expand`. With `optional=info`, which Kafka ignores, a caller who may
+    /// not read configs gets the rest instead of an error.
+    pub(super) fn expansions(&self) -> Vec<&str> {
+        let omits_info = self.call.parameters("optional").contains(&"info")
+            && !Caller::from_request(self.call.request).may(AclOperation::DescribeConfigs, Resource::CLUSTER);
+        self.call.parameters("expand").into_iter().filter(|part| !(omits_info && *part == "info")).collect()
     }
 
     async fn expand(&self, name: &str, expansions: &[&str]) -> std::result::Result<Value, HerderError> {

@@ -33,7 +33,8 @@ impl HybridRequest<'_> {
         if connectors.is_empty() {
             return Ok(ok(&all));
         }
-        let wanted = self.call.parameters("expand");
+        let native = self.native();
+        let wanted = native.expansions();
         let wanted: Vec<&str> = ["status", "info"].into_iter().filter(|part| wanted.contains(part)).collect();
         let host = self.host();
         let mut live = match &host {
