@@ -159,6 +159,14 @@ fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
 }
 
 #[test]
+fn an_aggregation_with_emit_changes_warns_that_it_truncates_times() {
+    let place = TestEnv::start_with(&["schema-registry"]);
+    produce(&place, "t", "proto", "message M { google.protobuf.Timestamp ts = 1; }", r#"{"ts": "1970-01-01T00:00:01.002003Z"}"#);
+    let ran = place.ask("SELECT UNIX_TIMESTAMP(ts) ms, COUNT(*) n FROM t GROUP BY UNIX_TIMESTAMP(ts) EMIT CHANGES LIMIT 1");
+    assert!(ran.out == "{\"MS\":1002,\"N\":1}\n" && ran.err.contains("truncated to milliseconds"), "{ran:?}");
+}
+
+#[test]
 fn every_kind_of_query_reads_a_schema_id_in_a_header() {
     let place = TestEnv::start_with(&["schema-registry", "sql"]);
     let (schema, serializer) =

@@ -138,6 +138,20 @@ fn a_column_outside_the_sample_can_be_excluded() {
     assert_eq!(place.rows("SELECT MAX(t.rare) AS m FROM many t"), ["{M:5}"]);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_filter_with_many_rows_fetches_its_topic_once() {
+    let place = TestEnv::start_with(&[]);
+    let records = vec![format!(r#"{{"n": 1, "note": "{}"}}"#, "x".repeat(500)); 21_000];
+    place.topic("t", 1, &records);
+    // The broker reads from its log what it sends.
+    let read = || place.ok(&format!("sed -n 's/^rchar: //p' /proc/{}/io", place.node.id())).trim().parse::<usize>().unwrap();
+    let (before, size) = (read(), records.concat().len());
+    assert_eq!(place.rows("SELECT n FROM t").len(), records.len());
+    let fetched = read() - before;
+    assert!((size..size * 3 / 2).contains(&fetched), "{fetched} bytes of {size}");
+}
+
 #[test]
 fn an_aggregate_over_no_records_returns_one_row() {
     let place = TestEnv::start_with(&[]);

@@ -27,7 +27,7 @@ use crate::output::{Output, show_plan};
 use crate::reading::Record;
 use crate::run::QueryContext;
 use crate::stream_input::StreamInput;
-use crate::table::{Table, add_aliases};
+use crate::table::{Columns, Table, add_aliases};
 
 /// The default window for a stream-stream join without WITHIN.
 const UNBOUNDED_JOIN_WINDOW: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
@@ -43,10 +43,18 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
     }
     let has_star = query.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }));
     let interest = UsedFields { names: names_in(text), has_star, ..UsedFields::default() };
+    for table in &mut tables {
+        if let Columns::Guessed(offer) = &mut table.columns {
+            offer.truncate_times(run)?;
+        }
+    }
     if plan(run, &query, &tables).is_err() {
         add_aliases(&mut tables, &interest, run)?;
     }
-    for table in &mut tables {
+    let lacks_name = |error: SqlError| ["cannot be resolved", "Could not find field"].iter().any(|words| error.message.contains(words));
+    for index in 0..tables.len() {
+        while plan(run, &query, &tables).is_err_and(lacks_name) && tables[index].search(&interest, run)? {}
+        let table = &mut tables[index];
         while table.offer().is_some_and(|offer| offer.uses_unseen_field(&interest)) && table.search(&interest, run)? {}
     }
     loop {
@@ -236,7 +244,8 @@ impl<'a> LiveQuery<'a> {
         let reader = self.watches.iter_mut().zip(&mut *self.tables).find(|(watch, _)| watch.layout.source.topic == **record.topic);
         let Some((TableState { input: Some(input), has_warned_of_loss, .. }, table)) = reader else { return Ok(Some(converted)) };
         let (failure, unknown) = (input.convert(&mut converted)?, input.decoder.take_unknown_data());
-        if self.output.is_held() && table.widen(unknown.parts, &record, self.run) {
+        let is_only_truncated = unknown.truncated.is_some() && unknown.member.is_none() && failure.is_none();
+        if self.output.is_held() && !is_only_truncated && table.widen(unknown.parts, &record, self.run) {
             return Err(RestartQuery.into());
         }
         if let Some(loss) = unknown.loss().filter(|_| !std::mem::replace(has_warned_of_loss, true)) {

@@ -82,6 +82,13 @@ impl InferredTopic {
         Ok(has_changed)
     }
 
+    /// Keeps the schemas' times in milliseconds, because the streaming engine has no finer type.
+    pub(crate) fn truncate_times(&mut self, run: &QueryContext<'_>) -> SqlResult<()> {
+        self.samples.iter_mut().for_each(|sample| sample.truncates_times = true);
+        self.has_grown = self.guesses.each_ref().map(|guess| guess.spec.format.uses_registry());
+        self.reinfer_schema(run).map(drop)
+    }
+
     /// Infers the schema again, and returns whether the columns changed.
     pub(crate) fn reinfer_schema(&mut self, run: &QueryContext<'_>) -> SqlResult<bool> {
         let registry = run.shared.registry.as_ref();

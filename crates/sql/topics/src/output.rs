@@ -183,7 +183,9 @@ impl<'a> Output<'a> {
         if self.unreadable > MAX_SHOWN_ERRORS {
             return Ok(());
         }
-        let advice = wider.and_then(Table::offer).map(|offer| format!("; it fits after: {}", offer.declaration())).unwrap_or_default();
+        // A declared stream maps schemas to other types.
+        let plain = wider.and_then(Table::offer).filter(|offer| offer.guesses.iter().all(|guess| !guess.spec.format.uses_registry()));
+        let advice = plain.map(|offer| format!("; it fits after: {}", offer.declaration())).unwrap_or_default();
         self.warn(format!("skipped {}: {message}{advice}", record.place()))
     }
 

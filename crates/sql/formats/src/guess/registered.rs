@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_java::json::Json;
 use ottla_schema::SchemaType;
 use ottla_serdes::internal::Part;
+use ottla_sql_language::SqlType;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::SchemaGuess;
@@ -13,7 +14,7 @@ use super::sample::{MAX_COLUMNS, Sample, parse_document};
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
 use crate::format::{Format, Wrapping};
-use crate::inferred_type::{DATE_LENGTH, InferredType, assign_names, declared_value, has_utc_offset, is_truncated};
+use crate::inferred_type::{DATE_LENGTH, InferredType, StringContent, assign_names, declared_value, has_utc_offset, is_truncated};
 use crate::registry::SchemaRegistry;
 
 /// Binary numbers can resemble any number of ids. This many are looked up without a success.
@@ -77,7 +78,11 @@ pub(super) fn guess(
     } else {
         sample.shape.kind(0)
     };
-    let guess = match declared.merge(sampled) {
+    let mut merged = declared.clone().merge(sampled);
+    if sample.truncates_times {
+        restore_times(&mut merged, &declared);
+    }
+    let guess = match merged {
         InferredType::Struct(members) if has_columns && !members.is_empty() => sample.build_guess(format, assign_names(members, true)),
         kind => {
             let guess = sample.bare(format, kind);
@@ -88,11 +93,25 @@ pub(super) fn guess(
     Ok(Outcome::Found(SchemaGuess { schemas: sample.schemas.clone(), ..guess }.into()))
 }
 
+fn restore_times(merged: &mut InferredType, declared: &InferredType) {
+    match (merged, declared) {
+        (merged, InferredType::Declared(SqlType::Time | SqlType::Timestamp)) => merged.clone_from(declared),
+        (InferredType::Array(own), InferredType::Array(other)) | (InferredType::Map(own), InferredType::Map(other)) => {
+            restore_times(own, other)
+        }
+        (InferredType::Struct(own), InferredType::Struct(other)) => {
+            own.iter_mut().zip(other).for_each(|(own, other)| restore_times(&mut own.kind, &other.kind))
+        }
+        _ => {}
+    }
+}
+
 /// Returns the parts of a value that the type does not hold.
 fn undeclared<'a>(json: Json<'a>, kind: &InferredType, is_time: fn(&str) -> bool) -> Option<Json<'a>> {
     let object = |members: Vec<_>| (!members.is_empty()).then(|| Json::Object(members.into()));
     match (kind, json) {
-        (_, Json::Null) => None,
+        (_, Json::Null) | (InferredType::Text(StringContent::Numbers), _) => None,
+        (InferredType::Text(_), json) if !matches!(json, Json::Number(_)) => None,
         (InferredType::Declared(sql_type), json) if declared_value(&json, sql_type).is_some() && !is_truncated(&json, sql_type) => None,
         (InferredType::Dates, Json::String(text)) if text.len() <= DATE_LENGTH && is_time(&text) => None,
         (InferredType::LocalTimes, Json::String(text)) if !has_utc_offset(&text) && is_time(&text) => None,

@@ -26,6 +26,8 @@ pub struct Sample {
     /// The records with a schema id that have not been decoded yet.
     pub(super) frames: Vec<(Vec<RecordHeader>, Vec<u8>)>,
     pub(super) schemas: Option<TopicSchemas>,
+    /// Whether a schema's TIME or TIMESTAMP keeps its type although values are more precise.
+    pub truncates_times: bool,
     /// The values that no schema describes.
     pub(super) shape: Shape,
     pub(super) rules: InferenceRules,
@@ -57,6 +59,7 @@ impl Sample {
             counts: RecordCounts::default(),
             frames: Vec::new(),
             schemas: None,
+            truncates_times: false,
             shape: Shape::default(),
             rules,
             first_line: None,
