@@ -31,11 +31,11 @@ impl Warnings {
         }
     }
 
-    /// Returns a check that warns the first time that `applies` holds for values without NULL.
+    /// Returns a check that warns the first time that `applies` holds.
     pub(crate) fn when(self: &Arc<Self>, message: String, applies: impl Fn(&[Value]) -> bool + Send + Sync + 'static) -> Check {
         let (warnings, has_warned) = (Arc::clone(self), AtomicBool::new(false));
         Check(Arc::new(move |values| {
-            if !has_warned.load(Relaxed) && !values.iter().any(Value::is_null) && applies(values) {
+            if !has_warned.load(Relaxed) && applies(values) {
                 has_warned.store(true, Relaxed);
                 warnings.add(&message);
             }

@@ -154,7 +154,11 @@ impl Binder<'_> {
         value.ok().filter(|value| self.level.shadowed_keys.contains(value))
     }
 
-    fn bind_after_grouping(&mut self, select: &Select, items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<AfterGrouping> {
+    fn bind_after_grouping(&mut self, select: &Select, mut items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<AfterGrouping> {
+        // After DISTINCT, the name of a cast's operand can only mean the cast.
+        for item in items.iter_mut().filter(|item| matches!(select.distinct, Distinct::Rows) && item.function.is_none()) {
+            item.function.clone_from(&item.cast_operand);
+        }
         let mut condition = |condition: &Option<syntax::Expr>, clause| condition.as_ref().map(|it| self.condition(it, clause)).transpose();
         let (having, qualify) = (condition(&select.having, "HAVING")?, condition(&select.qualify, "QUALIFY")?);
         for (value, clause, text) in [(&having, "HAVING", &select.having), (&qualify, "QUALIFY", &select.qualify)] {

@@ -20,7 +20,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["STRFTIME"], strftime),
     (&["STRPTIME"], |call| read(call, |format| Ok(from_strftime(format)))),
     (&["TO_CHAR"], to_char),
-    (&["TO_DATE"], |call| cast_to(read_by_template(call)?, &Type::Date)),
+    (&["TO_DATE"], read_by_template),
     (&["DAYNAME"], |call| name(call, "%A")),
     (&["MONTHNAME"], |call| name(call, "%B")),
 ];
@@ -230,11 +230,13 @@ pub(super) fn read_by_template(call: Call) -> SqlResult<Expr> {
 fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Text])?;
     let formats = compile_format_arg(&call, translate)?;
-    call.build(Type::Timestamp, move |values| {
+    let is_date = call.identity == "TO_DATE";
+    let to_value = move |ms: i64| if is_date { Value::Date(ms.div_euclid(DAY_MS) as i32) } else { Value::Timestamp(ms) };
+    call.build(if is_date { Type::Date } else { Type::Timestamp }, move |values| {
         formats.with(&values[1], |pieces| {
             let format: String = pieces.iter().map(|piece| piece.format.as_str()).collect();
             let unreadable = |_| Failure::NoValue(format!("Cannot read {} by {}", excerpt(text(&values[0])), excerpt(text(&values[1]))));
-            parse_time(text(&values[0]).trim_end(), &format).map(Value::Timestamp).map_err(unreadable)
+            parse_time(text(&values[0]).trim_end(), &format).map(to_value).map_err(unreadable)
         })
     })
 }

@@ -115,7 +115,8 @@ impl SqliteGenerator<'_> {
                 .table(columns.to_vec(), |_, store| rows.try_for_each(|mut row| store(&mut row)))
                 .map(|((), table)| SelectBlock::from_table(table));
         }
-        let rows = rows.iter().map(|row| Ok(format!("({})", self.scalars(row)?.join(", ")))).collect::<anyhow::Result<Vec<_>>>()?;
+        // The plus changes no value. Without it, SQLite names a column after the one that it copies.
+        let rows = rows.iter().map(|row| Ok(format!("(+{})", self.scalars(row)?.join(", +")))).collect::<anyhow::Result<Vec<_>>>()?;
         let computed = columns.iter().zip(1..).map(|(id, number)| (*id, format!("column{number}"))).collect();
         Ok(SelectBlock { computed, is_closed: true, ..SelectBlock::from_query(&format!("VALUES {}", rows.join(", ")), Vec::new()) })
     }

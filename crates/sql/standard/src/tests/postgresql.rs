@@ -8,6 +8,7 @@ fn names_resolve_as_in_postgresql() {
         ("SELECT sales.price, shop.sales.zip, shop_sales.price FROM shop.sales LIMIT 1", "25 20095 25"),
         ("SELECT SUM(price) FROM (SELECT shop.sales.* FROM shop.sales UNION ALL SELECT sales.* FROM shop.sales) s", "66"),
         ("SELECT km, count FROM (SELECT km::text, COUNT(*) FROM trips GROUP BY 1) t LIMIT 1", "10 1"),
+        ("SELECT DISTINCT rain::text FROM weather ORDER BY rain", "20; 7"),
         ("SELECT rain FROM weather, (SELECT rain::text FROM weather LIMIT 1) w", "7; 20"),
     ]);
 }
@@ -18,6 +19,8 @@ fn a_lateral_subquery_runs_for_each_row() {
     check(&[
         (&format!("SELECT city, km FROM weather w, {longest}"), "Oslo 30; Oslo 20"),
         (&format!("SELECT city, km FROM weather w LEFT JOIN {longest} ON km < 30"), "Oslo 20; Bern -"),
+        ("SELECT v FROM weather, LATERAL (VALUES (city), ('x')) t (v)", "Oslo; x; Bern; x"),
+        ("SELECT km FROM weather, LATERAL GENERATE_SERIES(1, rain) g JOIN trips ON km = g", "10; 20"),
         ("SELECT b FROM weather, LATERAL (SELECT rain * 2 AS a) x JOIN LATERAL (SELECT a + rain AS b) y ON b > 21", "60"),
     ]);
 }
@@ -53,6 +56,8 @@ fn a_query_warns_once_and_only_if_its_values_are_affected() {
         ("price FROM shop.sales WHERE fee > '999'", "", Some("FEE has numbers")),
         ("MAX(fee) FROM shop.sales", "99.50", Some("FEE has numbers")),
         ("fee > 100, fee IN (99.5) FROM shop.sales ORDER BY zip, fee::text", "true false; false true", None),
+        ("MONTH(TO_DATE(m, 'Month')) FROM (VALUES ('May  ')) v (m)", "5", Some("missing year")),
+        ("CONCAT(NULL, true)", "true", Some("not t and f")),
         ("LOG(1)", "0.0", Some("natural logarithm")),
         ("REGEXP_REPLACE(zip, '0', '') FROM shop.sales", "295; 167", Some("every match")),
         ("SUBSTRING(zip, -1) FROM shop.sales", "5; 7", Some("negative start")),

@@ -15,20 +15,21 @@ pub(super) fn from_clause(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let mut left = joined_tables(parser)?;
     while parser.peek().is(",") {
         let start = parser.advance().place;
+        let is_lateral = parser.peek().is("LATERAL");
         let right = joined_tables(parser)?;
-        left = comma_join(parser, left, right, start)?;
+        left = comma_join(parser, left, right, is_lateral, start)?;
     }
     parser.end_subtree(siblings);
     Ok(left)
 }
 
 /// Reads `a, b JOIN LATERAL c` as `(a, b) JOIN LATERAL c`, so that `c` can use `a`.
-fn comma_join(parser: &mut Parser<'_>, left: Relation, right: Relation, start: Span) -> SqlResult<Relation> {
-    match (has_lateral(&right), right) {
+fn comma_join(parser: &mut Parser<'_>, left: Relation, right: Relation, is_lateral: bool, start: Span) -> SqlResult<Relation> {
+    match (is_lateral || has_lateral(&right), right) {
         (true, Relation::Join(mut join))
             if matches!(join.kind, JoinKind::Inner | JoinKind::Left) && !matches!(join.condition, JoinCondition::Natural) =>
         {
-            join.left = comma_join(parser, left, join.left, start)?;
+            join.left = comma_join(parser, left, join.left, is_lateral, start)?;
             finish_join(parser, join)
         }
         (_, right) => finish_join(parser, unconditional_join(JoinKind::Inner, left, right, start)),
