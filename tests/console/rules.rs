@@ -171,6 +171,9 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 // The co-located SQL server accepts broker users, and lists only the objects they
                 // may see.
                 assert_eq!(reply.json(), json!({"sources": [], "queries": []}));
+            } else if name == "sql/query" && !has_own_sql {
+                // The query runs on the topics, and the broker lists none to this user.
+                assert!(problem == "invalid" && reply.body.contains("There is no topic s."), "{}", reply.body);
             } else if name == "connectors/plugins" {
                 // This response is built into the program, so it reveals nothing.
                 assert!(problem.is_empty(), "{}", reply.body);

@@ -232,13 +232,13 @@ fn a_filter_or_projection_keeps_its_meaning_with_emit_changes() {
     }
     assert!(place.ask("SELECT d FROM a.b ORDER BY d EMIT CHANGES").err.contains("Remove EMIT CHANGES"));
 
-    // The later records change the type of a column, and are newer than the query.
+    // The later records are newer than the query. One widens the column, and one is skipped.
     let printed = place.ok(
-        r#"ottla sql --output csv --query-timeout 60000 'SELECT d FROM a.b WHERE ROWTIME <= NOW() EMIT CHANGES LIMIT 4' >printed &
+        r#"ottla sql --output csv --query-timeout 60000 'SELECT d FROM a.b WHERE ROWTIME <= NOW() EMIT CHANGES LIMIT 5' >printed &
         until grep -qs 5 printed; do kill -0 $!; sleep 0.02; done
-        printf '{"d": 6}\n{"d": 2.5}\n{"d": 7}\n' | ottla produce a.b; wait $!; cat printed"#,
+        printf '{"d": 6}\n{"d": 2.5}\n{"d": "x"}\n{"d": 7}\n' | ottla produce a.b; wait $! || cat printed"#,
     );
-    assert_eq!(printed, "D\n\n5\n6\n2.5\n");
+    assert_eq!(printed, "D\n\n5\n6\n2.5\n7.0\n");
 }
 
 #[test]

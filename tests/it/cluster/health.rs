@@ -74,6 +74,9 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
         }
         assert!(Instant::now() < end, "{output:?}");
     }
+    let declaration = "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON', REPLICAS=2)";
+    let declared = call(&format!("ottla sql -b {servers}")).argument(declaration).output().await;
+    assert!(declared.status.success(), "{declared:?}");
 }
 
 #[tokio::test]

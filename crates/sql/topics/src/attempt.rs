@@ -157,7 +157,7 @@ impl<'a, 't> Attempt<'a, 't> {
             table.sample_more(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
             return Err(RestartQuery.into());
         }
-        if is_wider && !output.is_held() && self.tail.as_ref().is_some_and(|tail| tail.prepare_resume(reading, table)) {
+        if is_wider && !output.is_held() && self.tail.as_ref().is_some_and(|tail| tail.prepare_resume(reading, &watch.layout, table)) {
             return Err(RestartQuery.into());
         }
         if let Some(loss) = unknown.loss().filter(|_| !watch.has_warned_of_loss) {

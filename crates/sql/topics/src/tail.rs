@@ -2,12 +2,13 @@
 
 use std::time::Instant;
 
-use ottla_sql_language::Name;
 use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::standard::Query;
+use ottla_sql_language::{Name, SqlType};
 use ottla_sql_standard::{PlannedQuery, plan};
 
 use crate::cluster::{OffsetRanges, PARTITION_CHECK_INTERVAL};
+use crate::layout::Layout;
 use crate::reading::MergeReader;
 use crate::run::QueryContext;
 use crate::table::Table;
@@ -56,7 +57,13 @@ impl<'a> Tail<'a> {
 
     /// Lets the next attempt start at the current record, for which `table` was widened. Returns
     /// false if the query cannot continue with those columns.
-    pub(crate) fn prepare_resume(&self, reading: &MergeReader<'_>, table: &mut Table) -> bool {
+    pub(crate) fn prepare_resume(&self, reading: &MergeReader<'_>, earlier: &Layout, table: &mut Table) -> bool {
+        // One bad value must not turn a column of numbers into text, and so fail every comparison.
+        let (names, columns) = (self.query.names(), &table.source().schema.columns);
+        let mut used = earlier.source.schema.columns.iter().filter(|old| names.iter().any(|name| name.eq_ignore_ascii_case(&old.name)));
+        if used.any(|old| columns.iter().any(|new| new.name == old.name && becomes_text(&old.sql_type, &new.sql_type))) {
+            return false;
+        }
         let planned = plan(self.query, &[table.layout().to_engine_table()], &self.run.settings.functions);
         let can_resume = !self.counts_rows && planned.is_ok_and(|planned| column_names(&planned) == self.columns);
         if can_resume {
@@ -71,4 +78,14 @@ impl<'a> Tail<'a> {
 
 fn column_names(planned: &PlannedQuery) -> Vec<Name> {
     planned.schema.columns.iter().map(|column| column.name.clone()).collect()
+}
+
+fn becomes_text(old: &SqlType, new: &SqlType) -> bool {
+    match (old, new) {
+        (SqlType::Array(old), SqlType::Array(new)) | (SqlType::Map(_, old), SqlType::Map(_, new)) => becomes_text(old, new),
+        (SqlType::Struct(old), SqlType::Struct(new)) => {
+            old.iter().any(|old| new.iter().any(|new| new.name == old.name && becomes_text(&old.sql_type, &new.sql_type)))
+        }
+        _ => old != new && *new == SqlType::String,
+    }
 }
