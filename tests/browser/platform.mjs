@@ -141,7 +141,7 @@ export const platformSteps = {
     await visitor.sees('2 under-replicated', 'broker 3 is out of sync');
     await visitor.look('partitions-broker-down');
     await visitor.open('topics/fragile');
-    await visitor.sees('1 offline', 'Partition 1 has no leader', 'leave out 1 partition without a leader');
+    await visitor.sees('1 offline', 'Partition 1 has no reachable leader', 'leave out 1 partition without a leader');
     await eventually('the other partition is shown', async () => (await visitor.page.locator('.records tbody tr').count()) === 2);
     await visitor.look('records-broker-down');
     await visitor.open('groups/audit');

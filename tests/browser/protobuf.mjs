@@ -29,8 +29,8 @@ export const protobufSteps = {
     await visitor.click('Save');
     await visitor.row('{"id":"a","items":[{"id":"b","price":5}]}').waitFor();
     await visitor.open('topics/parcels');
-    await visitor.change('Produce', { fields: { Value: '{"id": "typed"}' }, command: /\\n\\u0005typed/ });
-    await visitor.row('{"id":"typed"}').waitFor();
+    await visitor.change('Produce', { fields: { Value: '{"id": "typed"}' }, command: /u0005typed/ });
+    await visitor.row('{"id":"typed",').waitFor();
   },
 
   async 'protobuf message and sample'() {

@@ -22,7 +22,11 @@ fn every_command_in_the_sources_of_advice_runs() {
     serve.tool(&["topics", "--create", "--topic", "t", "--replica-assignment", "1"]);
     let (crates, mut commands) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("crates"), BTreeSet::new());
     for folder in ["tools/commands/src/health", "base/balance/src", "server/control-plane/src/balancing"] {
-        for file in std::fs::read_dir(crates.join(folder)).expect("a folder").flatten().filter(|it| it.path().is_file()) {
+        for file in std::fs::read_dir(crates.join(folder))
+            .expect("a folder")
+            .flatten()
+            .filter(|it| it.path().is_file() && it.file_name() != "tests.rs")
+        {
             let source = std::fs::read_to_string(file.path()).expect("text");
             commands.extend(complete_advice(&source, &format!(" --bootstrap-server {}", serve.broker())).1);
         }
@@ -64,12 +68,12 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
     serve.address("ui");
     let file = admin_file(serve.folder.path()).expect("generated");
     let home = file.parent().expect("a folder");
-    let mut browser = Browser::open(&serve, Some(&home.join("../../server/ca.pem")));
+    let mut browser = Browser::open(&serve, Some(&home.join("ca.pem")));
     browser.log_in(&json!({"user": "admin", "password": read_password(&file)}));
     let shell = |line: &str| {
         output_of(Command::new("/bin/sh").args(["-c", line]).env_clear().env("PATH", directory()).env("HOME", home).current_dir(home))
     };
-    shell("ottla profile create team --command-config client.properties --use");
+    shell(&format!("ottla profile create team -b {} --command-config client.properties --use", serve.broker()));
     browser.change("subject/register", record_schema(json!([])));
     let sink = json!({"connector.class": "FileStreamSink", "topics": "t", "file": "out"});
     for (route, mut request) in [

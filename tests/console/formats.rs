@@ -79,7 +79,7 @@ fn protobuf_needs_no_registry() {
     let request = |proto: Value| json!({"topic": "t", "valueFormat": "protobuf", "valueProto": proto});
     let shown = |proto| browser.records("t", request(proto)).iter().map(|it| it["value"]["text"].clone()).collect::<Vec<_>>();
     assert_eq!(shown(Value::Null), [r#"{"1":"hi","2":[{"1":-1},{"1":2}]}"#, r#"{"1":"a"}"#, "0xff"]);
-    assert_eq!(shown(proto), [order, r#"{"id":"a"}"#, "0xff"]);
+    assert_eq!(shown(proto), [order, r#"{"id":"a","items":[]}"#, "0xff"]);
     assert!(browser.post("records/scan", &request(json!({"text": file}))).body.contains("one of Item, Order"));
 }
 

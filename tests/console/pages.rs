@@ -85,21 +85,27 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 fn the_command_of_a_change_runs_in_a_shell() {
     let stage = Harness::start();
     let (_console, browser) = stage.console(&["--allow-connectors"]);
-    // Skip commands that need a local file, a password prompt or a real SQL server.
-    let need_more = ["records/import", "user/set", "subject/register", "sql/execute"];
+    // Skip commands that need a password prompt or a real SQL server.
+    let need_more = ["user/set", "sql/execute"];
     let tools = r#"for tool in $TOOLS; do alias "kafka-$tool=\"$OTTLA\" $tool --yes"; done; ottla() { "$OTTLA" "$@" --yes; }"#;
     for (route, mut request) in
         authenticated_routes().filter(|(route, _)| route.kind() == ottla_console::Kind::Change && !need_more.contains(&route.name))
     {
         request["preview"] = true.into();
+        for (file, field) in [("records.jsonl", "lines"), ("schema.txt", "text")] {
+            std::fs::write(stage.serve.folder.path().join(file), request[field].as_str().unwrap_or_default()).expect("written");
+        }
         let command = browser.ask(route.name, request)["command"].as_str().expect("a command").to_owned();
         let names: Vec<&str> = command.split_whitespace().filter_map(|word| word.strip_prefix("kafka-")).collect();
         let mut shell = Command::new("bash");
-        shell.args(["-O", "expand_aliases", "-c", &format!("{tools}\n{command}")]).env("TOOLS", names.join(" "));
+        shell
+            .args(["-O", "expand_aliases", "-c", &format!("{tools}\n{command}")])
+            .env("TOOLS", names.join(" "))
+            .current_dir(&stage.serve.folder);
         let output = shell.env("OTTLA", env!("CARGO_BIN_EXE_ottla")).env("XDG_CONFIG_HOME", "/nonexistent").output().expect("it runs");
         assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     }
-    assert_eq!(stage.serve.tool(&["get-offsets", "--topic", "new|doomed|orders"]), "new:0:0\nnew:1:0\norders:0:3\n");
+    assert_eq!(stage.serve.tool(&["get-offsets", "--topic", "new|doomed|orders"]), "new:0:0\nnew:1:0\norders:0:4\n");
     assert_eq!(
         [&browser.ask("acls", json!({}))["rows"][0]["name"], &browser.ask("subjects", json!({}))["all"]],
         [&json!("another"), &json!(0)]

@@ -93,7 +93,13 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
     for (route, mut request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change) {
         let topics: &[&str] = match route.name {
             "topic/partitions" | "topic/truncate" | "topic/delete" => &["doomed"],
-            "configs/alter" | "records/produce" | "records/resend" | "records/import" | "group/reset" | "brokers/reassign" => &["orders"],
+            "configs/alter"
+            | "records/produce"
+            | "records/resend"
+            | "records/import"
+            | "group/reset"
+            | "group/delete-offsets"
+            | "brokers/reassign" => &["orders"],
             "connector/replay" => &["dead", "in"],
             "sql/execute" => &["s"],
             // Creating a topic needs no pin: it fails anyway if the topic now exists.
