@@ -475,7 +475,7 @@ export const deleteGroup = route('group/delete');
  * @typedef {{name: string, level: number|null, min: number, max: number, releases: (string|null)[]}} Feature `releases` names the three levels.
  * @typedef {{topic: string, partition: number, replicas: number[], adding: number[], removing: number[]}} Move
  * @typedef {{topic: string, partition: number, replicas: number[], newReplicas: number[], logDirs: {nodeId: number, logDir: string}[], state: string,
- *   message: string, bytes: number, copiedBytes?: number, elapsedMs?: number, problem?: string|null}} BalancerMove
+ *   reason: string, message: string, bytes: number, copiedBytes?: number, elapsedMs?: number, problem?: string|null}} BalancerMove
  * @typedef {{message: string, advice: string|null, commands?: string[]}} Advised
  * @typedef {Advised & {state: string, mode?: string|null, paused?: boolean|null, moving: BalancerMove[], planned: BalancerMove[], ended: BalancerMove[],
  *   unmended: Advised[], notes: string[]}} Balancer
@@ -603,7 +603,7 @@ export const connectors = route('connectors');
  * A secret's value is null, unless it is a reference such as `${file:…}`. Offsets are JSON as text.
  * @typedef {{offset: string|null, timeMs: number}} Sighting
  * @type {Route<{connector: string}, {
- *   ledger: {table: string, column: string|null, count: Long|null, problem: string, cure: string, first: Sighting, last: Sighting}[],
+ *   ledger: {table: string, column: string|null, count: Long|null, problem: string, cure: string, commands: string[], first: Sighting, last: Sighting}[],
  *   snapshots: {table: string, state: string, rows: Long|null, error: string|null}[],
  *   connector: ConnectorRow, config: {name: string, value: string|null, isSecret: boolean}[],
  *   topics: string[], group: string|null, offsets: {partition: string, offset: string}[]}>}

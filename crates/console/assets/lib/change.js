@@ -26,6 +26,7 @@ import { table } from './table.js';
  * @property {boolean} [isOptional]
  * @property {boolean} [isHalf]
  * @property {(values: Values) => boolean} [when]
+ * @property {(values: Values, set: (value: string) => void) => View} [below] A control that can fill in the field.
  */
 
 /**
@@ -35,7 +36,7 @@ import { table } from './table.js';
  * @property {string} verb The label of the button that makes the change.
  * @property {Field[]} [fields]
  * @property {(values: Values) => Request|Promise<Request>} request May throw a `mistake`.
- * @property {(values: Values, set: (name: string) => (value: string) => void) => View} [help] Shows below the fields.
+ * @property {(values: Values) => View} [help] Shows below the fields.
  * @property {boolean} [isDangerous]
  * @property {(request: Request) => string} [next] The address to open afterwards.
  */
@@ -76,10 +77,10 @@ async function textOf(/** @type {File} */ file) {
 /** @type {(field: Field) => [string, string][]} */
 const choicesOf = ({ choices = {} }) => (Array.isArray(choices) ? choices.map((it) => [it, it]) : Object.entries(choices));
 
-/** @type {(field: Field, value: string, set: (value: string) => void) => View} */
-function input(field, value, set) {
+/** @type {(field: Field, values: Values, set: (value: string) => void) => View} */
+function input(field, values, set) {
   const { name, label, type = 'text', hint, example, isOptional, isHalf } = field;
-  const id = `field-${name}`;
+  const [id, value] = [`field-${name}`, values[name]];
   const common = { id, name, required: !isOptional, 'aria-describedby': hint && `${id}-hint` };
   const typed = { ...common, value, placeholder: example, spellcheck: false, autocomplete: type === 'password' ? 'new-password' : 'off', onInput: withValue(set) };
   if (type === 'checkbox') {
@@ -92,7 +93,10 @@ function input(field, value, set) {
     const options = choicesOf(field).map(([choice, title]) => html`<option value=${choice}>${title}</option>`);
     control = html`<select id=${id} value=${value} onChange=${withValue(set)}>${options}</select>`;
   }
-  return html`<div key=${name} class="field ${isHalf ? 'half' : ''}"><label for=${id}>${label}</label>${control}${hint && html`<small id="${id}-hint">${hint}</small>`}</div>`;
+  return html`
+    <div key=${name} class="field ${isHalf ? 'half' : ''}">
+      <label for=${id}>${label}</label>${control}${hint && html`<small id="${id}-hint">${hint}</small>`}${field.below?.(values, set)}
+    </div>`;
 }
 
 /** @param {import('../api.js').Effect} effect */
@@ -167,8 +171,8 @@ function Dialog({ route, spec }) {
   return modal(title, 'change', close, html`
     <form ref=${form} onSubmit=${submitted(plan ? apply : preview)}>
       <h2>${title}${session.clusters.length > 0 && html` ${badge(session.cluster)}`}</h2>
-      <fieldset disabled=${isApplying}>${fields.filter((it) => it.when?.(values) ?? true).map((it) => input(it, values[it.name], set(it.name)))}</fieldset>
-      ${spec.help?.(values, set)}
+      <fieldset disabled=${isApplying}>${fields.filter((it) => it.when?.(values) ?? true).map((it) => input(it, values, set(it.name)))}</fieldset>
+      ${spec.help?.(values)}
       ${failure(work.problem ?? refusal)}
       ${plan && html`<div class="effect" role="group" aria-label="Effect" tabindex="-1">${effectView(plan.effect)}</div>`}
       ${confirm !== null && html`

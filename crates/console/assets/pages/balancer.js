@@ -47,8 +47,9 @@ export function balancer(status) {
   const { state: name, mode, paused, message, moving, planned, ended, unmended, notes } = status;
   const controls = mode && html`${action('mode', `Mode: ${mode}`)}${paused ? action('resume', 'Resume') : action('pause', 'Pause')}`;
   const moves = [...moving, ...planned, ...[...ended].reverse()];
+  const needsHealing = name === 'advising' && planned.some((it) => ['brokerDown', 'diskFailed', 'volumeFull'].includes(it.reason));
   return section('Balancer', html`
-    ${note(TROUBLED.includes(name) ? 'problem' : ['paused', 'absent'].includes(name) ? 'warning' : 'ok', message, adviceOf(status))}
+    ${note(TROUBLED.includes(name) ? 'problem' : needsHealing || ['paused', 'absent'].includes(name) ? 'warning' : 'ok', message, adviceOf(status))}
     ${unmended.map((it) => note('warning', `Not fixed: ${it.message}`, adviceOf(it)))}
     ${notes.map((it) => note('warning', `Note: ${it}`))}
     ${moves.length > 0 && pagedTable('Balancer moves', moves, [

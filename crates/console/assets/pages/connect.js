@@ -6,7 +6,7 @@ import { action, change, dialogs, mistake, pairs, rowAction, whole } from '../li
 import { UNKNOWN, count, counted, millis, moment, seconds, words } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
-import { badge, empty, failure, faint, figures, heading, link, loaded, note, section, state, tabs } from '../lib/parts.js';
+import { badge, empty, failure, faint, figures, heading, link, loaded, note, section, state, tabs, withCommands } from '../lib/parts.js';
 import { href } from '../lib/place.js';
 import { session } from '../lib/state.js';
 import { listTable, pagedTable, paging, searchBar, table } from '../lib/table.js';
@@ -192,7 +192,7 @@ const sighting = (/** @type {api.Sighting} */ it) => html`${moment(it.timeMs)}${
 const ledgerTab = ({ connector, ledger, snapshots }) => html`
   ${ledger.length === 0 ? empty(connector.isJar ? 'Java connectors have no ledger' : 'The worker reports no altered or missed data', "Only ottla's workers keep a ledger.") : pagedTable('Ledger', ledger, [
     ['Table and column', (it) => (it.column === null ? it.table : `${it.table}.${it.column}`), 'mono wrap'],
-    ['Problem and fix', (it) => html`<strong>${it.problem}</strong><div>${it.cure}</div>`, 'main'],
+    ['Problem and fix', (it) => html`<strong>${it.problem}</strong><div>${withCommands(it.cure, it.commands)}</div>`, 'main'],
     ['Count', (it) => count(it.count), 'number'],
     ['First', (it) => sighting(it.first), 'mono wrap wide'],
     ['Last', (it) => sighting(it.last), 'mono wrap wide'],

@@ -72,7 +72,12 @@ function Produce({ topic }) {
   function fields(part) {
     const shown = formats()[`${part}Format`];
     const plain = shown === 'auto' ? 'text' : shown === 'protobuf' && !storedProto(part) ? 'hex' : shown;
-    return [...partFields(part, { text: '', as: types[part].length > 0 ? 'schema' : plain }), typeField(part, types[part])];
+    const [text, format] = partFields(part, { text: '', as: types[part].length > 0 ? 'schema' : plain });
+    text.below = (values, take) => {
+      const type = chosen(part, values);
+      return type && h(Sample, { part, type, take });
+    };
+    return [text, format, typeField(part, types[part])];
   }
   return change(api.produce, {
     title: 'Produce a record',
@@ -82,10 +87,6 @@ function Produce({ topic }) {
       { name: 'partition', label: 'Partition', example: 'Chosen by key', isOptional: true, isHalf: true },
       { name: 'headers', label: 'Headers', type: 'area', hint: 'One name=value per line.', isOptional: true },
     ],
-    help: (it, set) => PARTS.map((part) => {
-      const type = chosen(part, it);
-      return type && h(Sample, { part, type, take: set(part), key: part });
-    }),
     request: (it) => ({
       topic, partition: maybeWhole(it.partition), key: input('key', it, chosen('key', it)), value: input('value', it, chosen('value', it)),
       headers: pairs(it.headers).map(([name, value]) => ({ name, value })),

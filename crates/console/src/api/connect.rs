@@ -116,12 +116,16 @@ async fn connector_row(call: &ApiCall, info: &Value, status: &Value, progress: &
     })
 }
 
-fn ledger_entry(it: &Value) -> Value {
+fn ledger_entry(call: &ApiCall, rest: &RestClient, connector: &str, it: &Value) -> Value {
+    // The connector suggests this command without knowing how to reach its worker.
+    let words = format!("snapshot {} {}", shell_word(connector), shell_word(str_or_empty(&it["table"])));
+    let command = cli_command(call, rest, &words);
+    let fix = mask_url_passwords(str_or_empty(&it["cure"])).replace(&format!("ottla connect {words}"), &format!("'{command}'"));
     let sighting = |it: &Value| json!({"offset": it["offset"].as_str(), "timeMs": it["timestamp"].as_i64().unwrap_or_default()});
     json!({
         "table": str_or_empty(&it["table"]), "column": it["column"].as_str(), "count": long_as_string(it["count"].as_i64()),
-        "problem": mask_url_passwords(str_or_empty(&it["problem"])), "cure": mask_url_passwords(str_or_empty(&it["cure"])),
-        "first": sighting(&it["first"]), "last": sighting(&it["last"]),
+        "problem": mask_url_passwords(str_or_empty(&it["problem"])), "commands": Vec::from_iter(fix.contains(&command).then_some(&command)),
+        "cure": fix, "first": sighting(&it["first"]), "last": sighting(&it["last"]),
     })
 }
 
@@ -219,7 +223,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     Ok(json!({
         "connector": connector_row(call, &info, &status, &progress.unwrap_or_default(), snapshot.as_deref()).await, "config": config.collect::<Value>(),
         "topics": array_or_empty(&topics[name]["topics"]), "group": (info["type"] == "sink" && info["config"].is_object()).then(|| sink_group_id(&info)),
-        "ledger": ledger_entries(&status).iter().map(ledger_entry).collect::<Value>(),
+        "ledger": ledger_entries(&status).iter().map(|it| ledger_entry(call, rest, name, it)).collect::<Value>(),
         "snapshots": snapshots_of(&status).iter().map(table_snapshot).collect::<Value>(),
         "offsets": array_or_empty(&offsets["offsets"]).iter().take(MAX_ROWS).map(offset).collect::<Value>(),
     }))
@@ -377,7 +381,7 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
 pub(crate) async fn clear_ledger(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (rest, name, table) = (call.clients().connect().await?, call.name("connector")?, call.text("table")?);
     let (write_access, status) = (call.clients().write_access(rest).await?, rest.get(&connector_path(call, "/status")?).await?);
-    let entries = ledger_entries(&status).iter().filter(|it| it["table"] == table).map(ledger_entry);
+    let entries = ledger_entries(&status).iter().filter(|it| it["table"] == table).map(|it| ledger_entry(call, rest, name, it));
     let rows = entries.map(|it| ["column", "problem"].map(|field| str_or_empty(&it[field]).to_owned()).into()).collect();
     let path = connector_path(call, &format!("/ledger?table={}", encode_segment(table)))?;
     let command = cli_command(call, rest, &format!("ledger {} {} --clear", shell_word(name), shell_word(table)));
