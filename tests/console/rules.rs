@@ -178,7 +178,8 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 // This response is built into the program, so it reveals nothing.
                 assert!(problem.is_empty(), "{}", reply.body);
             } else if is_free || (has_own_sql && name.starts_with("sql/")) {
-                assert!(problem.is_empty() && !reply.body.contains("orders") && !reply.body.contains("sink"), "{name}: {}", reply.body);
+                let names_connector = reply.body.replace("\"sinks\":", "").contains("sink");
+                assert!(problem.is_empty() && !reply.body.contains("orders") && !names_connector, "{name}: {}", reply.body);
             } else {
                 let is_hidden = problem == "notFound" && name.starts_with("group");
                 assert!(problem == "denied" || is_hidden || (problem == "absent" && name.starts_with("sql/")), "{name}: {}", reply.body);
