@@ -263,7 +263,9 @@ impl Ksql {
                     it if it.contains("SHOW STREAMS") => {
                         (200, r#"[{"@type":"streams","streams":[{"name":"S","topic":"s","valueFormat":"JSON"}]}]"#)
                     }
-                    it if it.contains("SHOW QUERIES") => (200, r#"[{"queries":[{"id":"CSAS_A_1","statusCount":{"ERROR":1}}]}]"#),
+                    it if !needs_login && it.contains("SHOW QUERIES") => {
+                        (200, r#"[{"queries":[{"id":"CSAS_A_1","statusCount":{"ERROR":1}}]}]"#)
+                    }
                     it if it.contains("EXPLAIN") => {
                         (200, r#"[{"queryDescription":{"id":"Q","overriddenProperties":{"sasl.jaas.config":"hunter2"}}}]"#)
                     }
