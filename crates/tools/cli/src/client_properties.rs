@@ -32,5 +32,10 @@ fn read_bytes(path: &str) -> std::io::Result<Vec<u8>> {
 pub(crate) fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
     // For a directory, this produces the same error as Java: open succeeds but read fails.
     let bytes = read_bytes(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
-    properties::read(&bytes).map_err(|source| ConnectError::Malformed { path: path.to_owned(), source })
+    let mut file = properties::read(&bytes).map_err(|source| ConnectError::Malformed { path: path.to_owned(), source })?;
+    // `--secure` writes the URLs of services as `#! KEY=URL`, which other programs skip.
+    for (key, url) in String::from_utf8_lossy(&bytes).lines().filter_map(|line| line.strip_prefix("#! ottla.")?.split_once('=')) {
+        file.properties.entry(format!("ottla.{key}")).or_insert_with(|| url.to_owned());
+    }
+    Ok(file)
 }

@@ -108,7 +108,8 @@ fn truststore(state: &State) -> String {
 /// Returns the text of a user's `client.properties`.
 pub(super) fn client_properties(state: &State, user: &str, password: &Secret) -> String {
     let (password, truststore) = (password.expose(), truststore(state));
-    let services: String = state.services.iter().map(|(name, url)| format!("{}={url}\n", service_url_property(name))).collect();
+    // These are comments, because programs built with earlier releases of Streams reject unknown keys.
+    let services: String = state.services.iter().map(|(name, url)| format!("#! {}={url}\n", service_url_property(name))).collect();
     format!(
         "{OVERWRITE_NOTICE}
 security.protocol=SASL_SSL

@@ -129,8 +129,7 @@ impl RunningServices {
 fn security(directory: &Directory, node: &BTreeMap<String, String>) -> anyhow::Result<Security> {
     let file = directory.user_folder(ADMIN).join("client.properties");
     let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
-    let mut client = properties::read(&bytes)?.properties;
-    client.retain(|key, _| !key.starts_with("ottla."));
+    let client = properties::read(&bytes)?.properties;
     // An overridden list of PLAIN users may have only the administrator.
     let lists =
         |user: &str| node.iter().any(|(key, list)| key.ends_with(".plain.sasl.jaas.config") && list.contains(&format!("user_{user}")));
