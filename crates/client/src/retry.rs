@@ -147,7 +147,7 @@ impl RetryTimer {
     }
 
     fn report(&mut self, kind: RetryKind, cause: &dyn std::fmt::Display) {
-        // Errors such as a loading coordinator are normal just after an outage, so time them anew.
+        // Errors such as a loading coordinator are normal just after an outage, so restart the timer.
         self.0.take_if(|(last, _)| *last == RetryKind::UnreachableBroker && kind != *last);
         let since = self.0.map_or_else(Instant::now, |(_, since)| since);
         self.0 = Some((kind, since));

@@ -26,7 +26,7 @@ pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool],
         records::key_format(channel, Some(log)).nullable(),
         value.nullable(),
     );
-    // A schema id in a header has the bytes of a prefix. Results are serialized anew and must not
+    // A schema id in a header has the bytes of a prefix. Results are serialized again and must not
     // name that schema, except in the KAFKA format, which can copy the bytes.
     let id_header = |part: Part, format: Format| (format != Format::Kafka).then(|| (part.header(), format.uses_registry()));
     topic = topic.framing_headers([id_header(Part::Key, source.key_format.format), id_header(Part::Value, source.value_format.format)]);
