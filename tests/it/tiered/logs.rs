@@ -407,6 +407,20 @@ fn without_uploads_retention_waits_for_the_older_remote_records() {
 }
 
 #[test]
+fn deleted_local_records_do_not_count_as_remote_after_a_crash() {
+    for copy_disable in [true, false] {
+        let (disks, dirs, log) = Disks::with_records(0);
+        log.set_tier_config(Some(TierConfig { copy_disable, ..TierConfig::default() })).expect("set");
+        log.delete_records_before(1).expect("deleted");
+        log.maybe_increment_log_start_offset(3).expect("moved");
+        assert_ne!(log.delete_old_segments().expect("deleted"), 0);
+        let offsets = log_offsets(&log);
+        drop((log, dirs));
+        assert_eq!(log_offsets(&disks.start().1), offsets);
+    }
+}
+
+#[test]
 fn kafka_17995_a_huge_retention_keeps_everything() {
     let (_disks, _dirs, log) = Disks::with_records(0);
     log.set_tier_config(Some(TierConfig { local_retention_ms: i64::MAX, local_retention_bytes: i64::MAX, ..TierConfig::default() }))

@@ -93,6 +93,10 @@ impl Log {
         if self.increment_log_start_offset(writer, new_start)? {
             self.chores.mark_log_start_advanced(&self.topic_partition);
         }
+        if self.is_tiered() {
+            // After a crash, an older checkpoint would imply that these records are in remote storage.
+            self.checkpoint_log_start()?;
+        }
         self.remove_oldest(writer, deletable).map(|()| count)
     }
 

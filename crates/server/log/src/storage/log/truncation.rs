@@ -45,9 +45,12 @@ impl Log {
         if !self.increment_log_start_offset(writer, offset)? {
             return Ok(false);
         }
-        // On a full disk, the next periodic checkpoint persists the offset.
-        ignore_disk_full(self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset))?;
-        Ok(true)
+        self.checkpoint_log_start().map(|()| true)
+    }
+
+    /// On a full disk, this leaves the offset to the next periodic checkpoint.
+    pub(super) fn checkpoint_log_start(&self) -> Result<(), StorageError> {
+        ignore_disk_full(self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, self.log_start_offset()))
     }
 
     pub(super) fn increment_log_start_offset(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
