@@ -89,7 +89,7 @@ class Types:
         number = narrowed(number) if is_float else number
         if not math.isfinite(number):
             return alike(json.dumps(number))._replace(library=number)
-        return Value(number, Float(number), Float(number), number) if is_float else alike(number)
+        return Value(number, Float(number), Float(number), Float(number)) if is_float else alike(number)
 
     def bytes(self, size=None):
         data = self.random.randbytes(self.random.randrange(5) if size is None else size)
@@ -108,8 +108,8 @@ class Types:
         shown = moment.time() if is_time else moment.replace(tzinfo=None)
         text = shown.isoformat(timespec="milliseconds" if per_ms == 1 else "microseconds")
         if is_time:
-            return Value(shown, text, count, text.removesuffix(".000") if per_ms == 1 else count)
-        return Value(moment, f"{text}Z", count, text if per_ms == 1 else count)
+            return Value(shown, text, count, text.removesuffix(".000") if per_ms == 1 else text)
+        return Value(moment, f"{text}Z", count, text if per_ms == 1 else f"{text}Z")
 
     def map(self, key, value):
         entries = self.several(lambda: (key(), value()))
@@ -221,7 +221,7 @@ class Protobuf(Types):
 
     def integer(self, name):
         bits = int(name[-2:])
-        # Connect and SQL have no integer above 2^63.
+        # Connect and declared streams have no integer above 2^63.
         least, most = (0, min(2**bits, 2**63) - 1) if name[0] in "uf" else (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1)
 
         def draw():

@@ -77,7 +77,8 @@ fn scalar(own: &avro::Node) -> Node {
     Node::scalar(match (&own.kind, own.text_property("logicalType").unwrap_or_default()) {
         (Kind::Boolean, _) => SqlType::Boolean,
         (Kind::Int, "date") => SqlType::Date,
-        (Kind::Int, "time-millis") | (Kind::Long, "time-micros") => SqlType::Time,
+        (Kind::Int, "time-millis") => SqlType::Time,
+        (Kind::Long, "time-micros") => SqlType::String,
         (Kind::Int, _) => or_connect(SqlType::Integer),
         (Kind::Long, "timestamp-millis") => SqlType::Timestamp,
         (Kind::Long, "timestamp-micros" | "timestamp-nanos") => return Node::Scalar(InferredType::Times),
