@@ -273,3 +273,20 @@ fn queries_reject_a_config_topic_and_copy_similar_records_unchanged() {
         assert_eq!(server.query(query).text().matches("hunter2").count(), 3, "{query}");
     }
 }
+
+#[test]
+fn a_stored_query_on_topics_named_like_connects_fails_only_if_they_are_compacted() {
+    let broker = Broker::start();
+    let server = broker.server(&[]);
+    for name in ["offsets", "status", "configs"] {
+        server.run(&format!("CREATE STREAM d_{name} (v STRING) WITH (KAFKA_TOPIC='device-{name}', FORMAT='KAFKA', PARTITIONS=1);"));
+    }
+    broker.tool("console-producer --topic device-configs", "lamp\n");
+    server.run("CREATE STREAM copy AS SELECT * FROM d_configs;");
+    assert!(server.query("SELECT * FROM copy EMIT CHANGES LIMIT 1;").text().contains("lamp"));
+    assert_eq!(broker.tool("topics export", "").matches("device-").count(), 3);
+    drop(server);
+    broker.tool("configs --alter --topic device-configs --add-config cleanup.policy=compact", "");
+    let server = broker.server(&[]);
+    eventually("it fails", || server.run("SHOW QUERIES EXTENDED;").to_string().contains("may contain passwords").then_some(()));
+}

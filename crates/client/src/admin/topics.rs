@@ -18,7 +18,7 @@ use ottla_wire::protocol::messages::{
     DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest,
 };
 
-use super::configs::ConfigEntry;
+use super::configs::{ConfigEntry, ConfigResource};
 use super::{Admin, Results, authorized_operations, per_item_results};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
@@ -95,7 +95,14 @@ impl Admin {
     pub async fn topic_owner(&self, topic: &str) -> Result<Option<TopicOwner>, ClientError> {
         let depends_on_others = TopicOwner::from_name(topic, &|_| true) != TopicOwner::from_name(topic, &|_| false);
         let others = if depends_on_others { self.list_topics().await? } else { Vec::new() };
-        Ok(TopicOwner::from_name(topic, &|name| others.iter().any(|other| other.name == name)))
+        let owner = TopicOwner::from_name(topic, &|name| others.iter().any(|other| other.name == name));
+        if owner.is_none() || !depends_on_others || topic.contains("connect") {
+            return Ok(owner);
+        }
+        // Connect requires compaction. If the policy cannot be read, the topic stays protected.
+        let described = self.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await;
+        let policy = described.into_values().flatten().flatten().find(|config| config.name == "cleanup.policy");
+        Ok(owner.filter(|_| policy.and_then(|config| config.value).is_none_or(|value| value.contains("compact"))))
     }
 
     /// Returns all topics, including internal ones, sorted by name.

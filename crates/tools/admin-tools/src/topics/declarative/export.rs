@@ -32,8 +32,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             return Err(select::unlisted_topic_error(admin, missing, &all, false).await.into());
         }
         if names.is_empty() {
-            let own = all.into_iter().filter(|topic| !topic.internal && TopicOwner::from_name(&topic.name, &exists).is_none());
-            names.extend(own.map(|topic| topic.name));
+            for topic in all.into_iter().filter(|topic| !topic.internal) {
+                // The name alone clears most topics, without a request.
+                if TopicOwner::from_name(&topic.name, &exists).is_none() || admin.topic_owner(&topic.name).await?.is_none() {
+                    names.push(topic.name);
+                }
+            }
         }
         let topics = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;
         let mut topics: Vec<TopicState> = topics.into_values().collect();
