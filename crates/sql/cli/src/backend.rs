@@ -69,7 +69,7 @@ impl Backend {
                 direct.starts_at_end = !is_ad_hoc(statement) && !server.reads_from_earliest(properties).await;
             }
             _ if sources_in(statement).is_none_or(|names| names.is_empty()) => {}
-            _ => screen.notice("the local server has no such stream or table, so the answer is from the topic")?,
+            _ => screen.notice("the server has no such stream or table, so the answer is from the topic")?,
         }
         Ok(direct.map(|direct| Backend::Direct(Box::new(direct))))
     }
