@@ -120,7 +120,7 @@ fn a_generated_password_stays_invalid_after_a_change_or_removal() {
     team.fails("ottla users add ottla-node", "reserved");
     team.fails("ottla users password admin --file missing/file", "cannot write");
     team.ok("ottla users remove bob; kafka-configs --alter --user alice --add-config 'SCRAM-SHA-256=[password=new]'");
-    team.ok("ottla users password admin --file new.properties");
+    assert!(team.ok("ottla users password admin --file new.properties 2>&1").contains("still has the old password"));
     wait_until("the old password is rejected", || team.open_ports("admin", &old[0].1) == 0);
     // The services still reach the broker and each other.
     assert!(team.ok(&team.steps[2].replace("alice.properties", "new.properties")).contains("lamp"));
@@ -137,6 +137,33 @@ fn a_generated_password_stays_invalid_after_a_change_or_removal() {
     team.restart();
     team.ok("ottla users add alice > alice.properties");
     assert_eq!(team.open_ports("admin", &leaked), 0);
+}
+
+#[test]
+fn changing_one_mechanism_never_drops_the_other_silently() {
+    let team = Team::start();
+    let alter = |change: &str| team.ok(&format!("kafka-configs --alter --user app {change} 2>&1"));
+    alter("--add-config 'SCRAM-SHA-256=[iterations=8192,password=old]'");
+    alter("--add-config 'SCRAM-SHA-512=[password=new]'");
+    let described = team.ok("kafka-configs --describe --user app");
+    assert!(described.contains("SCRAM-SHA-256=iterations=8192") && described.contains("SCRAM-SHA-512"), "{described}");
+    assert_eq!(["old", "new"].map(|password| team.open_ports("app", password)), [0, 5]);
+    assert!(alter("--delete-config SCRAM-SHA-256").contains("deletes SCRAM-SHA-512 too"));
+    team.fails("kafka-configs --alter --user alice --delete-config SCRAM-SHA-256", "does not exist");
+    assert_eq!(team.ok("ottla users"), "admin\nalice\n");
+}
+
+#[test]
+fn the_node_prints_how_to_recover_a_lost_admin_password() {
+    let mut team = Team::start();
+    team.ok("ottla users password admin");
+    assert_eq!(team.node.take().expect("a node").end(rustix::process::Signal::TERM), Some(0));
+    let (node, _) = Process::start(&mut team.shell(&format!("exec 2>>log {}", team.steps[0])), "admin no longer has");
+    let line = node.line_with("admin no longer has").expect("a line");
+    team.node = Some(node);
+    team.ok(line.split_once("restart: ").expect("a command").1);
+    team.restart();
+    assert_eq!(team.ok("ottla users"), "admin\nalice\n");
 }
 
 #[test]

@@ -88,6 +88,10 @@ impl Controller {
         }
         if let Some(store) = &self.user_store {
             removed = self.invalidate_passwords(store, user, added.is_empty(), request)?;
+            for other in self.mechanisms_of(user).filter(|code| !mechanisms.contains(code)).filter_map(Mechanism::from_code) {
+                let (name, user) = (other.name(), user.escape_debug());
+                tracing::warn!("also deleting {name} of {user}, who has one password; to keep both mechanisms, set them in one request");
+            }
         }
         Ok([removed, added].concat())
     }

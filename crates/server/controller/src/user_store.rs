@@ -78,7 +78,7 @@ impl Controller {
         Ok(self.credential_removals(user).into_iter().chain(marker).collect())
     }
 
-    fn mechanisms_of(&self, user: &str) -> impl Iterator<Item = i8> {
+    pub(crate) fn mechanisms_of(&self, user: &str) -> impl Iterator<Item = i8> {
         let all = [Mechanism::ScramSha256.code(), Mechanism::ScramSha512.code()].into_iter();
         all.filter(move |mechanism| self.image.scram.credentials.contains_key(&(*mechanism, user.to_owned())))
     }

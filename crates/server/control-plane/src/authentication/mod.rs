@@ -80,18 +80,23 @@ impl Authentication {
         MetadataUsers { image, stored: self.stored_users.get() }
     }
 
-    /// Logs which generated passwords differ from those in the user store.
-    pub fn report_generated_passwords(&self, store: &UserStore, image: Arc<MetadataImage>) {
-        let users = self.users(image);
+    /// Logs which generated passwords differ from those in the user store. Returns the users whose
+    /// generated password no longer works.
+    pub fn report_generated_passwords(&self, store: &UserStore, image: Arc<MetadataImage>) -> Vec<String> {
+        let (users, mut outdated) = (self.users(image), Vec::new());
         for (user, password) in &store.passwords {
             match (store.is_imported(&users, user, password.expose()), store.verify(&users, user, password.expose())) {
-                (true, Some(false)) => info!("the password of {user} was changed, so its generated client.properties no longer works"),
+                (true, Some(false) | None) => {
+                    info!("the password of {user} was changed or removed, so its generated client.properties no longer works");
+                    outdated.push(user.clone());
+                }
                 (false, Some(false)) if !store.revocations.contains_key(user) => {
                     warn!("{user} has both a generated and a SCRAM password; replace them with: ottla users password {user}");
                 }
                 _ => {}
             }
         }
+        outdated
     }
 
     /// Logs warnings about likely security misconfigurations after startup.

@@ -213,7 +213,7 @@ async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Op
         let _ = out.flush();
     }
     if let Some(secured) = secured {
-        secured.print_how_to_connect(server.address());
+        secured.print_how_to_connect(server.address(), &server.outdated_logins);
     }
     colocated_services.print_ready();
     // Container tooling waits for one of these log lines from Apache Kafka.

@@ -67,6 +67,8 @@ pub struct Server {
     metadata_without_space: Arc<AtomicU64>,
     /// The advertised `host:port`.
     address: String,
+    /// The users whose generated password no longer worked at startup.
+    pub(super) outdated_logins: Vec<String>,
     /// The task that serves the controller listeners.
     controllers: JoinHandle<()>,
     /// Tasks for metrics, connection limits, certificate reloads, pause detection and token expiry.
@@ -179,6 +181,7 @@ impl Server {
             hung_disks,
             metadata_without_space,
             address: address.unwrap_or_default(),
+            outdated_logins: Vec::new(),
             controllers,
             _background_tasks: tasks,
         };
@@ -206,7 +209,7 @@ impl Server {
         }
         server.node.authentication.advise(&config, &server.node.image());
         if let Some(store) = &user_store {
-            server.node.authentication.report_generated_passwords(store, server.node.image());
+            server.outdated_logins = server.node.authentication.report_generated_passwords(store, server.node.image());
         }
         Ok(Ok(server))
     }

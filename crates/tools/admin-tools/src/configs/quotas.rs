@@ -343,7 +343,7 @@ async fn alter_quotas(
     Ok(Some((details, configs)))
 }
 
-/// Changes the credentials of a user. Returns `None` if the password prompt was cancelled.
+/// Changes the credentials of a user. Returns `None` if a prompt was cancelled.
 async fn alter_credentials(
     session: &mut Session,
     options: &Options,
@@ -353,7 +353,19 @@ async fn alter_credentials(
     admin: &Admin,
 ) -> anyhow::Result<Option<ChangeReport>> {
     let user = &names[0];
-    let Some(alterations) = scram::build_alterations(session, options, user, changes)? else { return Ok(None) };
+    let Some(mut alterations) = scram::build_alterations(session, options, user, changes)? else { return Ok(None) };
+    // Controllers do not describe credentials, and the change itself reports an old broker.
+    let has_single_store = !options.has("bootstrap-controller") && admin.has_single_user_store().await.unwrap_or(false);
+    if has_single_store && let [only] = &alterations[..] {
+        let other = change_of_other_mechanism(user, only, admin).await?;
+        if let Some(UserScramCredentialAlteration::Deletion { mechanism }) = &other {
+            session.warn(format_args!("this deletes {} too, because '{user}' has one password for all mechanisms", mechanism.name()));
+            if !request.dry_run && !session.confirm(&format!("Remove the password of '{user}'?"), false)? {
+                return Ok(None);
+            }
+        }
+        alterations.extend(other);
+    }
     let mut details = String::new();
     let mut configs = Map::new();
     for alteration in &alterations {
@@ -371,7 +383,7 @@ async fn alter_credentials(
         return Ok(Some((details, configs.into())));
     }
     // Brokers accept only one credential change per user per request, except under `--secure`.
-    let at_once = if session.compat() || (alterations.len() > 1 && admin.has_single_user_store().await?) { alterations.len() } else { 1 };
+    let at_once = if session.compat() || has_single_store { alterations.len() } else { 1 };
     for alterations in alterations.chunks(at_once.max(1)) {
         let alterations = BTreeMap::from([(user.clone(), alterations.to_vec())]);
         let altering = admin.alter_user_scram_credentials(&alterations);
@@ -382,14 +394,34 @@ async fn alter_credentials(
     Ok(Some((details, configs.into())))
 }
 
+/// Repeats `change` for the user's other mechanism, which a single user store would otherwise drop.
+async fn change_of_other_mechanism(
+    user: &str,
+    change: &UserScramCredentialAlteration,
+    admin: &Admin,
+) -> anyhow::Result<Option<UserScramCredentialAlteration>> {
+    use UserScramCredentialAlteration::{Deletion, Upsertion};
+    let (Deletion { mechanism: changed } | Upsertion { mechanism: changed, .. }) = change;
+    let stored = stored_credentials(user, admin).await?;
+    let other = stored.iter().find_map(|info| Some((info.mechanism.filter(|mechanism| mechanism != changed)?, info.iterations)));
+    Ok(other.and_then(|(mechanism, iterations)| match change {
+        Upsertion { password, .. } => Some(Upsertion { mechanism, iterations, password: password.clone() }),
+        // Deleting a mechanism that the user lacks fails, and changes nothing.
+        Deletion { .. } => (stored.len() > 1).then_some(Deletion { mechanism }),
+    }))
+}
+
+async fn stored_credentials(user: &str, admin: &Admin) -> anyhow::Result<Vec<ScramCredentialInfo>> {
+    match admin.describe_user_scram_credentials(&[user.to_owned()]).await?.into_values().next() {
+        Some(Err(error)) if !error.is(ErrorCode::ResourceNotFound) => Err(error.into()),
+        Some(Ok(credentials)) => Ok(credentials),
+        _ => Ok(Vec::new()),
+    }
+}
+
 /// Checks that the credentials to delete exist, because deletion has no validate-only mode.
 async fn check_deletions(user: &str, alterations: &[UserScramCredentialAlteration], admin: &Admin) -> anyhow::Result<()> {
-    let described = admin.describe_user_scram_credentials(&[user.to_owned()]).await?;
-    let credentials = match described.into_values().next() {
-        Some(Err(error)) if !error.is(ErrorCode::ResourceNotFound) => return Err(error.into()),
-        Some(Ok(credentials)) => credentials,
-        _ => Vec::new(),
-    };
+    let credentials = stored_credentials(user, admin).await?;
     for alteration in alterations {
         if let UserScramCredentialAlteration::Deletion { mechanism } = alteration
             && !credentials.iter().any(|info| info.mechanism == Some(*mechanism))

@@ -17,7 +17,7 @@ use ottla_cli::session::Session;
 use ottla_cli::{connect, secret};
 use ottla_client::Admin;
 use ottla_client::admin::{AclBinding, AclBindingFilter, UserScramCredentialAlteration as Alteration};
-use ottla_security::internal::random_password;
+use ottla_security::internal::{PASSWORD_COMMAND, random_password, user_and_password};
 use ottla_wire::common::escape::{escaped, shell_word};
 use ottla_wire::common::scram::Mechanism;
 use serde_json::{Value, json};
@@ -145,6 +145,10 @@ async fn set_password(
         let (_, kept) = staged.keep()?;
         std::fs::rename(&kept, path).with_context(|| format!("cannot write {path}, so the new password is in {}", kept.display()))?;
     }
+    // Check this last, because the new file may have replaced the caller's.
+    if own_login(session, options).await.is_some_and(|(name, own)| name == user && own != password) {
+        session.warn("your own profile or client file still has the old password; switch to the new properties");
+    }
     match (session.format(), path) {
         (Format::Json, Some(path)) => print_json(session, &json!({"name": user, "file": path}))?,
         (Format::Json, None) => print_json(session, &json!({"name": user, "password": password, "properties": properties}))?,
@@ -155,6 +159,14 @@ async fn set_password(
         (_, None) => write!(session.out, "{content}")?,
     }
     Ok(())
+}
+
+/// Returns the user and password that the caller's settings now have.
+async fn own_login(session: &mut Session, options: &Options) -> Option<(String, String)> {
+    let mut properties = connect::resolve_profile(session, options).ok()?.properties;
+    // A password command may prompt, so do not run it again.
+    properties.remove(PASSWORD_COMMAND);
+    user_and_password(properties.into_iter().collect()).await.ok()?
 }
 
 /// Writes `content` to an owner-only temporary file next to `path`.

@@ -159,7 +159,7 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                         }
                         let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
                         if let Some(secured) = secured {
-                            secured.print_how_to_connect(&all);
+                            secured.print_how_to_connect(&all, &[]);
                         }
                         services.print_ready();
                     }

@@ -9,7 +9,7 @@ use anyhow::{Context, anyhow, bail};
 use ottla_control_plane::config::endpoint;
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_security::acl::SUPER_USERS;
-use ottla_security::certificates::{Directory, Request};
+use ottla_security::certificates::{ADMIN, Directory, Request};
 use ottla_security::internal::{INITIAL_USERS_FILE, NODE_USER, escape_property};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::properties;
@@ -75,8 +75,14 @@ impl SecureSetup {
         file.parent().unwrap_or(&file).to_owned()
     }
 
-    pub(super) fn print_how_to_connect(&self, address: &str) {
-        let _ = writeln!(std::io::stdout(), "connect with: {}", self.directory.connect_command(address));
+    pub(super) fn print_how_to_connect(&self, address: &str, outdated_logins: &[String]) {
+        let line = if outdated_logins.iter().any(|user| user == ADMIN) {
+            let reset = format!("ottla certificates {} --revoke {ADMIN}", shell_word(&self.path().to_string_lossy()));
+            format!("{ADMIN} no longer has the generated password; if you are locked out, run this and restart: {reset}")
+        } else {
+            format!("connect with: {}", self.directory.connect_command(address))
+        };
+        let _ = writeln!(std::io::stdout(), "{line}");
     }
 }
 
