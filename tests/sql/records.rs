@@ -167,6 +167,43 @@ fn an_aggregation_with_emit_changes_warns_that_it_truncates_times() {
 }
 
 #[test]
+fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
+    let place = TestEnv::start_with(&["schema-registry"]);
+    let time = |name: &str, unit: &str| format!(r#"{{"name": "{name}", "type": {{"type": "long", "logicalType": "timestamp-{unit}"}}}}"#);
+    let (micros, nanos) = (time("us", "micros"), time("ns", "nanos"));
+    produce(&place, "t", "avsc", &avro("R", &format!(r#"{{"name": "us", "type": "long"}}, {nanos}"#)), r#"{"us": -1, "ns": 2}"#);
+    produce(&place, "t", "avsc", &avro("R", &format!("{micros}, {nanos}")), r#"{"us": 2000001, "ns": 1}"#);
+    for (query, row) in [
+        ("us, us + 3 a, ns::BIGINT b FROM t WHERE us < 0", "{US:1969-12-31T23:59:59.999999Z,A:2,B:2}"),
+        (
+            "FROM_UNIXTIME(us / 1000) a, YEAR(us) b FROM t WHERE FROM_UNIXTIME(us) = '1970-01-01 00:00:02'",
+            "{A:1970-01-01T00:00:02.000,B:1970}",
+        ),
+        ("d, d < INTERVAL '3 seconds' b FROM (SELECT MAX(us) - MIN(us) d FROM t) s", "{D:2000002,B:true}"),
+        ("COUNT(DISTINCT ns) n, SUM(ns) s FROM t", "{N:2,S:3}"),
+        ("ns, MAX(us / 1000) m FROM t WHERE us > 0 GROUP BY ns EMIT CHANGES LIMIT 1", "{NS:1,M:2000}"),
+    ] {
+        assert_eq!(place.rows(&format!("SELECT {query}")), [row], "{query}");
+    }
+}
+
+#[test]
+fn warnings_about_inferred_values_appear_only_where_they_matter() {
+    let place = TestEnv::start_with(&[]);
+    place.ok(r#"echo '{"n": 7, "o": {"a-b": {"cD": 1}}}' | ottla produce t --create -H tries:10"#);
+    let ran = place.ask(r#"SELECT FLOOR(n / 2) a, JSON_VALUE(ROWRAW, '$.o."a-b".cD') b FROM t WHERE ROWHEADERS['tries'] > 9"#);
+    assert_eq!((ran.out.trim(), &*ran.err), (r#"{"A":3,"B":"1"}"#, ""));
+    for (item, message) in [
+        ("FLOOR(n / -2)", "truncated"),
+        ("ROWHEADERS['tries'] > '9'", "ordered as text"),
+        ("o->>'a-b'", "upper case"),
+        ("ROWRAW LIKE '%n%'", "FROM_BYTES"),
+    ] {
+        assert!(place.ask(&format!("SELECT {item} FROM t")).err.contains(message), "{item}");
+    }
+}
+
+#[test]
 fn every_kind_of_query_reads_a_schema_id_in_a_header() {
     let place = TestEnv::start_with(&["schema-registry", "sql"]);
     let (schema, serializer) =

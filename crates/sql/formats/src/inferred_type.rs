@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use jiff::SignedDuration;
 use jiff::civil::{DateTime, Time};
 use ottla_java::json::{Json, is_integer};
 use ottla_sql_language::{Field, Name, SqlType, Value, is_system_column};
@@ -31,6 +32,15 @@ pub enum InferredType {
     Times,
     /// Timestamps of which none has a UTC offset.
     LocalTimes,
+    /// Timestamps that a schema stores as a count since 1970, with this many digits of a second.
+    EpochTimes {
+        digits: u8,
+        is_local: bool,
+    },
+    /// The same as a BIGINT, which is their type in ksqlDB's dialect.
+    EpochCounts {
+        digits: u8,
+    },
     /// Strings that are all dates without a time of day.
     Dates,
     /// The fallback, which holds any value.
@@ -83,12 +93,15 @@ impl InferredType {
         match self {
             InferredType::Declared(sql_type) => sql_type.clone(),
             InferredType::Boolean => SqlType::Boolean,
-            InferredType::BigInt => SqlType::BigInt,
+            InferredType::BigInt | InferredType::EpochCounts { .. } => SqlType::BigInt,
             InferredType::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
             InferredType::Double => SqlType::Double,
-            InferredType::Unknown | InferredType::Times | InferredType::LocalTimes | InferredType::Dates | InferredType::Text(_) => {
-                SqlType::String
-            }
+            InferredType::Unknown
+            | InferredType::Times
+            | InferredType::EpochTimes { .. }
+            | InferredType::LocalTimes
+            | InferredType::Dates
+            | InferredType::Text(_) => SqlType::String,
             InferredType::Array(item) => SqlType::array(item.sql_type()),
             InferredType::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
             InferredType::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
@@ -109,8 +122,10 @@ impl InferredType {
 
     /// Returns a type that holds the values of both. The fields of `self` come first.
     pub(crate) fn merge(self, other: InferredType) -> InferredType {
-        use InferredType::{Array, Boolean, Dates, Declared, LocalTimes, Map, Struct, Text, Times, Unknown};
-        let is_time = |kind: &InferredType| matches!(kind, Dates | LocalTimes | Times | Declared(SqlType::Date | SqlType::Timestamp));
+        use InferredType::{Array, Boolean, Dates, Declared, EpochTimes, LocalTimes, Map, Struct, Text, Times, Unknown};
+        let is_time = |kind: &InferredType| {
+            matches!(kind, Dates | LocalTimes | Times | EpochTimes { .. } | Declared(SqlType::Date | SqlType::Timestamp))
+        };
         match (self, other) {
             (kind, Unknown) | (Unknown, kind) => kind,
             (Array(own), Array(other)) => Array(own.merge(*other).into()),
@@ -180,6 +195,21 @@ pub(crate) fn declared_value(json: &Json<'_>, sql_type: &SqlType) -> Option<Valu
         }
         _ => coerce(json, sql_type, true)?,
     })
+}
+
+/// Formats a count since 1970 that was written before its field got a logical type.
+pub(crate) fn epoch_text(count: &str, digits: u8, is_local: bool) -> Option<String> {
+    let (count, per_second) = (count.parse::<i64>().ok()?, 10_i64.pow(digits.into()));
+    let second = EPOCH.checked_add(SignedDuration::from_secs(count.div_euclid(per_second))).ok().filter(|time| time.year() >= 0)?;
+    let (fraction, width) = (count.rem_euclid(per_second), usize::from(digits));
+    Some(format!("{second}.{fraction:0width$}{}", if is_local { "" } else { "Z" }))
+}
+
+/// Returns the count since 1970 of a decoded time.
+pub(crate) fn epoch_count(json: &Json<'_>, digits: u8) -> Option<i64> {
+    let Json::String(text) = json else { return json.as_long() };
+    let nanos = text.trim_end_matches('Z').parse::<DateTime>().ok()?.duration_since(EPOCH).as_nanos();
+    i64::try_from(nanos.div_euclid(10_i128.pow(9 - u32::from(digits)))).ok()
 }
 
 /// Whether [`declared_value`] drops digits after the milliseconds.

@@ -12,18 +12,22 @@ pub(crate) enum Origin {
     LocalTime,
     /// The days between two inferred dates, which also serve as an INTERVAL.
     DayCount,
+    /// The same for two counts since 1970, with this many digits of a second.
+    EpochDifference(u8),
 }
 
 impl Origin {
     /// Returns the origin of a value of type `ty` that is computed from `inputs`.
     pub(crate) fn derive(ty: &Type, inputs: &[Expr]) -> Origin {
-        let is_local = |input: &Expr| input.origin == Origin::LocalTime || input.ty == Type::TimeText(TimeForm::Local);
+        let is_local = |input: &Expr| {
+            input.origin == Origin::LocalTime || matches!(input.ty, Type::TimeText(form) if form.without_epoch() == TimeForm::Local)
+        };
         let is_inferred = |input: &Expr| {
             let is_same_kind = ty.is_number() && input.ty.is_number() || *ty == Type::String && input.ty == *ty;
             input.origin == Origin::Inferred && (is_same_kind || ty.is_nested() || input.ty.is_nested())
         };
         match inputs {
-            [only] if only.origin == Origin::DayCount && ty.is_number() => Origin::DayCount,
+            [only] if matches!(only.origin, Origin::DayCount | Origin::EpochDifference(_)) && ty.is_number() => only.origin,
             _ if inputs.iter().any(is_local) && ty.contains(&|inner| *inner == Type::Timestamp) => Origin::LocalTime,
             // Inference never gives INT, so that is a length or a position.
             _ if *ty == Type::Integer => Origin::Plain,

@@ -40,6 +40,21 @@ pub enum TimeForm {
     /// A date and a time of day, without a UTC offset.
     Local,
     Instant,
+    /// Stored as a count since 1970, with this many digits of a second.
+    Epoch {
+        digits: u8,
+        is_local: bool,
+    },
+}
+
+impl TimeForm {
+    pub(crate) fn without_epoch(self) -> TimeForm {
+        match self {
+            TimeForm::Epoch { is_local: true, .. } => TimeForm::Local,
+            TimeForm::Epoch { .. } => TimeForm::Instant,
+            other => other,
+        }
+    }
 }
 
 impl Type {

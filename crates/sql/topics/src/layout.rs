@@ -37,11 +37,11 @@ impl Layout {
         let bounds = window.iter().flat_map(|window| [(WINDOWSTART, Role::Key), (WINDOWEND, of_end(window.kind))]);
         columns.extend(bounds.map(|(name, role)| TableColumn { name: name.into(), ty: Type::BigInt, role, is_inferred: false }));
         columns.extend(to_table_columns(schema.value().chain(schema.headers()), values, Role::Value));
-        columns.extend(self.record_columns().map(|(_, name, ty)| TableColumn {
+        columns.extend(self.record_columns().map(|(column, name, ty)| TableColumn {
             name: name.into(),
             ty,
             role: Role::Pseudo,
-            is_inferred: false,
+            is_inferred: column == RecordColumn::Headers,
         }));
         ottla_sql_standard::Table { name: name.clone(), kind: *kind, columns }
     }
@@ -107,6 +107,7 @@ fn type_of(kind: &InferredType) -> Type {
         InferredType::Dates => Type::TimeText(TimeForm::Date),
         InferredType::LocalTimes => Type::TimeText(TimeForm::Local),
         InferredType::Times => Type::TimeText(TimeForm::Instant),
+        &InferredType::EpochTimes { digits, is_local } => Type::TimeText(TimeForm::Epoch { digits, is_local }),
         InferredType::Array(item) => Type::array(type_of(item)),
         InferredType::Map(value) => Type::Map(Arc::new(Type::String), Arc::new(type_of(value))),
         InferredType::Struct(members) if members.is_empty() => Type::Map(Arc::new(Type::String), Arc::new(Type::Null)),

@@ -73,6 +73,7 @@ impl Mapper<'_> {
 }
 
 fn scalar(own: &avro::Node) -> Node {
+    let epoch_times = |digits, is_local| Node::Scalar(InferredType::EpochTimes { digits, is_local });
     let or_connect = |plain| connect_type(own.text_property("connect.name"), own.property("connect.parameters")).unwrap_or(plain);
     Node::scalar(match (&own.kind, own.text_property("logicalType").unwrap_or_default()) {
         (Kind::Boolean, _) => SqlType::Boolean,
@@ -81,10 +82,11 @@ fn scalar(own: &avro::Node) -> Node {
         (Kind::Long, "time-micros") => SqlType::String,
         (Kind::Int, _) => or_connect(SqlType::Integer),
         (Kind::Long, "timestamp-millis") => SqlType::Timestamp,
-        (Kind::Long, "timestamp-micros" | "timestamp-nanos") => return Node::Scalar(InferredType::Times),
-        (Kind::Long, "local-timestamp-millis" | "local-timestamp-micros" | "local-timestamp-nanos") => {
-            return Node::Scalar(InferredType::LocalTimes);
-        }
+        (Kind::Long, "timestamp-micros") => return epoch_times(6, false),
+        (Kind::Long, "timestamp-nanos") => return epoch_times(9, false),
+        (Kind::Long, "local-timestamp-millis") => return epoch_times(3, true),
+        (Kind::Long, "local-timestamp-micros") => return epoch_times(6, true),
+        (Kind::Long, "local-timestamp-nanos") => return epoch_times(9, true),
         (Kind::Long, _) => or_connect(SqlType::BigInt),
         (Kind::Float | Kind::Double, _) => SqlType::Double,
         (Kind::String | Kind::Enum(_), _) | (Kind::Fixed(16), "uuid") => SqlType::String,

@@ -9,7 +9,7 @@ use ottla_schema::avro::types::strip_namespace;
 use ottla_sql_language::SqlType;
 
 use super::node::{Field, Form, Node, Record};
-use crate::inferred_type::InferredType::Declared;
+use crate::inferred_type::InferredType::{Declared, EpochTimes};
 
 /// Whether the two are versions of one type, as opposed to different event types.
 pub(super) fn is_same_type(writer: &Node, reader: &Node, ignores_namespace: bool) -> bool {
@@ -43,6 +43,7 @@ pub(super) fn resolve(writer: &mut Node, reader: &Node) {
         (Node::Array(own), Node::Array(other)) | (Node::Map(own) | Node::Entries(own), Node::Map(other) | Node::Entries(other)) => {
             resolve(own, other)
         }
+        (Node::Scalar(Declared(SqlType::Integer | SqlType::BigInt)), Node::Scalar(EpochTimes { .. })) => writer.clone_from(reader),
         (Node::Scalar(Declared(own)), Node::Scalar(Declared(other))) => match (&*own, other) {
             (SqlType::Integer | SqlType::BigInt, SqlType::Date | SqlType::Time | SqlType::Timestamp) => own.clone_from(other),
             (SqlType::String, SqlType::Bytes) | (SqlType::Bytes, SqlType::String) => *writer = Node::Converted(other.clone()),

@@ -17,7 +17,9 @@ use super::sample::json_text;
 use crate::decimals;
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
-use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, declared_value, fits_decimal, has_utc_offset, is_truncated};
+use crate::inferred_type::{
+    DATE_LENGTH, InferredType, Member, StringContent, declared_value, epoch_count, epoch_text, fits_decimal, has_utc_offset, is_truncated,
+};
 use crate::json::{Cursor, as_json, exact_double, skip};
 use crate::layout::java_map;
 
@@ -319,7 +321,13 @@ impl Node {
             (Node::Scalar(InferredType::LocalTimes), Json::String(text)) if !has_utc_offset(text) && (context.is_time)(text) => {
                 Some(context.text(text))
             }
-            (Node::Scalar(InferredType::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),
+            (Node::Scalar(InferredType::EpochCounts { digits }), _) => epoch_count(json, *digits).map(Value::BigInt),
+            (Node::Scalar(InferredType::EpochTimes { digits, is_local }), Json::Number(count)) => {
+                epoch_text(count, *digits, *is_local).map(Value::from)
+            }
+            (Node::Scalar(InferredType::Times | InferredType::EpochTimes { .. }), Json::String(text)) if (context.is_time)(text) => {
+                Some(context.text(text))
+            }
             (Node::Scalar(InferredType::Boolean), Json::Bool(value)) => Some(Value::Boolean(*value)),
             (Node::Scalar(InferredType::Decimal), Json::Number(text)) if fits_decimal(text) => decimals::parse(text).ok().map(Value::from),
             (Node::Scalar(InferredType::Text(mixture)), _) => {

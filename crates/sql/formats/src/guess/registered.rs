@@ -14,7 +14,9 @@ use super::sample::{MAX_COLUMNS, Sample, parse_document};
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
 use crate::format::{Format, Wrapping};
-use crate::inferred_type::{DATE_LENGTH, InferredType, StringContent, assign_names, declared_value, has_utc_offset, is_truncated};
+use crate::inferred_type::{
+    DATE_LENGTH, InferredType, StringContent, assign_names, declared_value, epoch_text, has_utc_offset, is_truncated,
+};
 use crate::registry::SchemaRegistry;
 
 /// Binary numbers can resemble any number of ids. This many are looked up without a success.
@@ -95,6 +97,7 @@ pub(super) fn guess(
 
 fn restore_times(merged: &mut InferredType, declared: &InferredType) {
     match (merged, declared) {
+        (merged, InferredType::EpochTimes { digits, .. }) => *merged = InferredType::EpochCounts { digits: *digits },
         (merged, InferredType::Declared(SqlType::Time | SqlType::Timestamp)) => merged.clone_from(declared),
         (InferredType::Array(own), InferredType::Array(other)) | (InferredType::Map(own), InferredType::Map(other)) => {
             restore_times(own, other)
@@ -115,7 +118,8 @@ fn undeclared<'a>(json: Json<'a>, kind: &InferredType, is_time: fn(&str) -> bool
         (InferredType::Declared(sql_type), json) if declared_value(&json, sql_type).is_some() && !is_truncated(&json, sql_type) => None,
         (InferredType::Dates, Json::String(text)) if text.len() <= DATE_LENGTH && is_time(&text) => None,
         (InferredType::LocalTimes, Json::String(text)) if !has_utc_offset(&text) && is_time(&text) => None,
-        (InferredType::Times, Json::String(text)) if is_time(&text) => None,
+        (InferredType::EpochTimes { digits, is_local }, Json::Number(count)) if epoch_text(&count, *digits, *is_local).is_some() => None,
+        (InferredType::Times | InferredType::EpochTimes { .. }, Json::String(text)) if is_time(&text) => None,
         (InferredType::Array(item), Json::Array(items)) => {
             Some(Json::Array(items.into_iter().filter_map(|json| undeclared(json, item, is_time)).collect()))
         }

@@ -1,6 +1,6 @@
 //! Binds function calls. Aggregate, window and table function calls become columns of their SELECT.
 
-use ottla_sql_language::standard::{Call, OrderItem};
+use ottla_sql_language::standard::{Call, ExprKind, OrderItem};
 use ottla_sql_language::{Name, Span, SqlResult, Value};
 use ottla_wire::common::suggest::closest;
 
@@ -12,7 +12,9 @@ use crate::expression::{ColumnId, Expr};
 use crate::function::Function;
 use crate::functions::{differences, is_table_function, table_function};
 use crate::operators::decimals::{self, ANY_DECIMAL};
-use crate::operators::{field, may_be_inexact, sort_key};
+use crate::operators::epoch_times::{as_epoch_count, epoch_digits};
+use crate::operators::{field, may_be_inexact, sort_key, to_timestamp};
+use crate::origin::Origin;
 use crate::plan::{AggregateCall, Op};
 use crate::types::Type;
 
@@ -65,12 +67,23 @@ impl Binder<'_> {
             return reject_at(call.name.place, format!("There is no function {name}. {advice}"));
         }
         reject_aggregate_clauses(call, place)?;
+        if let ("FLOOR" | "TRUNC", [only]) = (name, &call.arguments[..])
+            && let ExprKind::Arithmetic { right, .. } = &only.kind
+        {
+            self.level.floored_divisor = Some(right.place);
+        }
         let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
         if let Some((text, value)) = call.arguments.last().zip(arguments.last_mut()).filter(|_| TIME_FUNCTIONS.contains(&name)) {
             *value = self.as_timestamp(text, value.clone())?;
         }
-        if matches!(name, "GREATEST" | "LEAST") {
-            self.check_text_order(&mut arguments);
+        match (name, &mut arguments[..]) {
+            ("GREATEST" | "LEAST", values) => self.check_text_order(values),
+            // The schema's unit applies, not the function's.
+            ("FROM_UNIXTIME" | "TO_TIMESTAMP", [time]) if epoch_digits(&time.ty).is_some() => {
+                return Ok(to_timestamp(time.clone(), name)?.with_origin(Origin::Plain));
+            }
+            ("TIMESTAMPTOSTRING", [time, ..]) if epoch_digits(&time.ty) == Some(3) => *time = as_epoch_count(time.clone()),
+            _ => {}
         }
         let gives_rows = is_table_function(name) || name == "GENERATE_SERIES" && self.level.expands_series;
         if !gives_rows {
@@ -120,6 +133,7 @@ impl Binder<'_> {
             ("MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [_, key]) | ("COUNT_DISTINCT" | "APPROX_COUNT_DISTINCT", [key]) => {
                 *key = sort_key(key.clone());
             }
+            ("SUM" | "AVG", [value]) => *value = as_epoch_count(value.clone()),
             ("COUNT", [key]) if call.is_distinct => *key = sort_key(key.clone()),
             _ => {}
         }

@@ -9,16 +9,17 @@ use ottla_sql_language::{SqlResult, Value};
 
 use super::Binder;
 use crate::expression::Expr;
-use crate::operators::arithmetic;
 use crate::operators::decimals::{compute, exact};
-use crate::operators::values::text;
+use crate::operators::epoch_times::written_arithmetic;
+use crate::operators::values::{double, text};
 use crate::origin::Origin;
 use crate::types::Type;
 
 impl Binder<'_> {
     pub(super) fn division(&mut self, left: &syntax::Expr, right: &syntax::Expr) -> SqlResult<Expr> {
+        let is_floored = self.level.floored_divisor == Some(right.place);
         let sides = [self.expression(left)?, self.expression(right)?];
-        let quotient = arithmetic(Divide, sides[0].clone(), sides[1].clone())?;
+        let quotient = written_arithmetic(Divide, sides[0].clone(), sides[1].clone())?;
         let is_rounding = |side: &syntax::Expr| matches!(&side.kind, ExprKind::Call(call) if matches!(&*call.name.name, "ROUND" | "FLOOR" | "CEIL" | "CEILING" | "TRUNC" | "SIGN"));
         let problem = match (quotient.origin == Origin::Inferred, quotient.ty.is_integer()) {
             (true, true) => format!("a quotient is truncated, because {} was inferred to be an integer", self.inferred_name(&sides)),
@@ -31,7 +32,8 @@ impl Binder<'_> {
             _ => return Ok(quotient),
         };
         let message = format!("{problem}; cast the operands to DOUBLE for the fraction, or to BIGINT to truncate");
-        Ok(self.context.warnings.when(message, has_remainder).on_call(quotient, &sides))
+        let applies = move |values: &[Value]| (!is_floored || values.iter().any(|value| double(value) < 0.0)) && has_remainder(values);
+        Ok(self.context.warnings.when(message, applies).on_call(quotient, &sides))
     }
 
     /// Warns if `values`, which are ordered among each other, hold numbers that text order misplaces.

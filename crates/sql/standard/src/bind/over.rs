@@ -10,6 +10,7 @@ use super::{Binder, reject_at};
 use crate::aggregates::is_aggregate;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Failure;
+use crate::operators::epoch_times::as_epoch_count;
 use crate::operators::{cast, coerce, sort_key, unary_sign, unify};
 use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
@@ -67,6 +68,8 @@ impl Binder<'_> {
                     key.value = typed_key.clone().unwrap_or_else(|| key.value.clone());
                     if value.ty == Type::Interval {
                         key.value = self.as_timestamp(&over.order_by[0].expression, key.value.clone())?;
+                    } else {
+                        key.value = as_epoch_count(key.value.clone());
                     }
                     range_offset_sql(&mut key.value, value)?
                 }

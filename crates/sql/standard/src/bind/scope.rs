@@ -55,6 +55,8 @@ pub(super) struct SelectScope {
     pub(super) is_trial: bool,
     /// Whether GENERATE_SERIES gives rows here, not an array.
     pub(super) expands_series: bool,
+    /// The divisor of the division that is the argument of FLOOR or TRUNC.
+    pub(super) floored_divisor: Option<ottla_sql_language::Span>,
     /// The parameters of the enclosing lambdas.
     pub(super) parameters: Vec<(Name, Expr)>,
     pub(super) calls: PendingCalls,

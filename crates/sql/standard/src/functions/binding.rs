@@ -86,7 +86,8 @@ impl<'a> Call<'a> {
             Param::Span => "an INTERVAL",
             Param::List => "an ARRAY",
         };
-        Err(SqlError::new(format!("Argument {} of {} must be {wanted}, not {ty}. Convert it with CAST.", position + 1, self.name)))
+        let converter = if *ty == Type::Bytes { "FROM_BYTES(…, 'utf8')" } else { "CAST" };
+        Err(SqlError::new(format!("Argument {} of {} must be {wanted}, not {ty}. Convert it with {converter}.", position + 1, self.name)))
     }
 
     pub(super) fn refusal(&self, problem: &str) -> SqlError {

@@ -44,11 +44,21 @@ fn operator(call: Call, output: Output) -> SqlResult<Expr> {
 fn by_path(call: Call, output: Output) -> SqlResult<Expr> {
     let mut call = call.takes(&[Any, Text])?;
     if *call.ty(1) != Type::Null {
-        let keys = parse_json_path(call.constant(1, "a path")?).ok_or_else(|| call.refusal("needs a path such as '$.lines[0].price'"))?;
+        let path = call.constant(1, "a path")?;
+        let keys = parse_json_path(path)
+            .or_else(|| parse_json_path(&with_brackets(path)))
+            .ok_or_else(|| call.refusal("needs a path such as '$.lines[0].price'"))?;
         call.arguments.truncate(1);
         call.arguments.extend(keys.into_iter().map(|key| literal(key.into())));
     }
     by_keys(call, output)
+}
+
+/// Rewrites the standard's `$."a b"` as `$["a b"]`.
+fn with_brackets(path: &str) -> String {
+    let mut steps = path.split(".\"");
+    let start = steps.next().unwrap_or_default().to_owned();
+    steps.fold(start, |path, step| format!("{path}[\"{}", step.replacen('"', "\"]", 1)))
 }
 
 fn by_keys(mut call: Call, output: Output) -> SqlResult<Expr> {
@@ -67,6 +77,11 @@ fn by_keys(mut call: Call, output: Output) -> SqlResult<Expr> {
             }
             _ => subscript(value, key)?,
         };
+    }
+    if output == Output::Text && value.ty.contains(&|ty| matches!(ty, Type::Struct(_))) {
+        call.context
+            .warnings
+            .add("an object becomes JSON text with its field names in upper case; extract it from ROWRAW for the original");
     }
     let found = match value.ty {
         _ if is_document || !keys.is_empty() => {

@@ -102,7 +102,7 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     let (name, is_timestamp) = (call.name, *call.ty(2) == Type::Timestamp);
     let is_date = |spelled: &str| spelled.trim().len() <= "2026-01-31".len();
     let spelled = call.arguments.get(2).filter(|time| time.ty.is_text() && !constant_text(time).is_some_and(is_date)).cloned();
-    let form = if let Type::TimeText(form) = call.ty(2) { *form } else { TimeForm::Instant };
+    let form = if let Type::TimeText(form) = call.ty(2) { form.without_epoch() } else { TimeForm::Instant };
     let shifted = shift(call, operator, &Type::Timestamp)?;
     let Some(spelled) = spelled else { return if is_timestamp { Ok(shifted) } else { to_date(shifted, name) } };
     let forms = vec![spelled, cast_to(to_date(shifted.clone(), name)?, &Type::String)?, cast_to(shifted, &Type::String)?];

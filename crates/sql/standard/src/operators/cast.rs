@@ -12,6 +12,7 @@ use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value, double_text}
 use ottla_wire::internal::java::{number, trim};
 
 use super::decimals::{self, ANY_DECIMAL, exact, nearest_integer};
+use super::epoch_times::as_epoch_count;
 use super::field_names::position_of;
 use super::interval::{Interval, out_of_range};
 use super::presentation::{display_type, to_display_value};
@@ -42,6 +43,7 @@ pub(crate) fn cast(value: Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> 
         CastType::Instant => (Type::Timestamp, DecimalRounding::Rounded),
         CastType::Interval => (Type::Interval, DecimalRounding::Kept),
     };
+    let value = if to.is_number() { as_epoch_count(value) } else { value };
     // A cast to STRING can only hit the size limit, which TRY_CAST must not hide.
     let is_try = is_try && to != Type::String;
     Ok(build_cast(value, to, digits, is_try)?.with_origin(origin))

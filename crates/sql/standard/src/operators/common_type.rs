@@ -104,7 +104,7 @@ pub(super) fn common_type((left, left_is_constant): Operand, (right, right_is_co
         (Type::Double, other) | (other, Type::Double) if other.is_number() => Type::Double,
         _ if left.is_integer() && right.is_integer() => Type::BigInt,
         _ if left.is_number() && right.is_number() => common_decimal_type(left, right),
-        (Type::TimeText(left), Type::TimeText(right)) => Type::TimeText(*left.max(right)),
+        (Type::TimeText(left), Type::TimeText(right)) => Type::TimeText(left.without_epoch().max(right.without_epoch())),
         _ if left.is_date() && right.is_date() => Type::Date,
         _ if left.is_text() && right.is_text() => Type::String,
         (Type::Date | Type::Timestamp | Type::TimeText(_), Type::Date | Type::Timestamp | Type::TimeText(_)) => Type::Timestamp,

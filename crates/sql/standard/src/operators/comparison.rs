@@ -8,6 +8,7 @@ use super::cast::{DecimalRounding, cast_to, conversion};
 use super::common_type::{coerce, common_type, conversion_hint, unify};
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::{self, ANY_DECIMAL};
+use super::epoch_times::epoch_count;
 use super::interval::Interval;
 use super::leaves::{map_leaf_types, map_leaves};
 use super::nested;
@@ -32,7 +33,7 @@ pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> 
 pub(crate) fn coerce_operands(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
     let left = coerce_constant(coerce_inferred(left, &right)?, &right);
     let right = coerce_constant(coerce_inferred(right, &left)?, &left);
-    if is_instant(&left) && is_instant(&right) && (left.ty.is_time_text() || right.ty.is_time_text()) {
+    if left.ty != right.ty && is_instant(&left) && is_instant(&right) && (left.ty.is_time_text() || right.ty.is_time_text()) {
         return Ok((microseconds(left)?, microseconds(right)?));
     }
     let Some(common) = common_type((&left.ty, left.as_constant().is_some()), (&right.ty, right.as_constant().is_some())) else {
@@ -94,7 +95,8 @@ fn is_instant(side: &Expr) -> bool {
 
 fn microseconds(side: Expr) -> SqlResult<Expr> {
     if side.ty.is_time_text() {
-        return Ok(sort_key(side));
+        let key = |values: &[Value]| key_of(&values[0], &Type::TimeText(TimeForm::Instant));
+        return Ok(Expr::strict_call("TEXT MICROSECONDS", Type::BigInt, vec![side], key));
     }
     let body = |values: &[Value]| Ok(integer(&values[0]).saturating_mul(1000).into());
     Ok(Expr::strict_call("MICROSECONDS", Type::BigInt, vec![cast_to(side, &Type::Timestamp)?], body))
@@ -119,6 +121,7 @@ pub(crate) fn sort_key(value: Expr) -> Expr {
 pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
     map_leaves(value, ty, true, &|leaf, ty| match ty {
         Type::Interval => Ok(Interval::from_value(leaf).length().into()),
+        Type::TimeText(TimeForm::Epoch { digits, .. }) => epoch_count(leaf, *digits),
         Type::TimeText(_) => {
             let unreadable = || Failure::NoValue(format!("Cannot read {} as TIMESTAMP", excerpt(text(leaf))));
             parse_instant(text(leaf)).map(Value::BigInt).ok_or_else(unreadable)

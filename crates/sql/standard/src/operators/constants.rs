@@ -7,6 +7,7 @@ use ottla_sql_language::{Name, Value};
 use ottla_wire::internal::java::trim;
 
 use super::decimals;
+use super::epoch_times::as_epoch_count;
 use crate::expression::Expr;
 use crate::types::Type;
 
@@ -44,11 +45,11 @@ pub(crate) fn constant_text(expression: &Expr) -> Option<&str> {
     expression.as_constant().filter(|_| expression.ty.is_text())?.as_str()
 }
 
-/// Converts a numeric string literal to a number. Other expressions are unchanged.
+/// Converts a numeric string literal, or a time that is stored as a count, to a number.
 pub(crate) fn parse_if_numeric(expression: Expr) -> Expr {
     let number = constant_text(&expression).map(trim).and_then(|text| match text.parse::<i64>() {
         Ok(number) => Some(i32::try_from(number).map_or(Value::BigInt(number), Value::Integer)),
         Err(_) => decimals::parse(text).map(Value::from),
     });
-    number.map_or(expression, literal)
+    number.map_or_else(|| as_epoch_count(expression), literal)
 }

@@ -10,6 +10,7 @@ mod common_type;
 mod comparison;
 pub(crate) mod constants;
 pub(crate) mod decimals;
+pub(crate) mod epoch_times;
 mod field_names;
 pub(crate) mod interval;
 mod leaves;

@@ -76,9 +76,16 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     }
 }
 
-/// Converts a difference of inferred dates, so that a query for timestamps also works on dates.
+/// Converts a difference of inferred dates or of counts since 1970, so that a query for timestamps works on them.
 pub(crate) fn days_as_interval(value: Expr) -> SqlResult<Expr> {
-    if value.origin == Origin::DayCount { arithmetic(Multiply, Expr::constant(Interval::DAY, Type::Interval), value) } else { Ok(value) }
+    match value.origin {
+        Origin::DayCount => arithmetic(Multiply, Expr::constant(Interval::DAY, Type::Interval), value),
+        Origin::EpochDifference(digits) => {
+            let per_ms = Expr::constant(Value::BigInt(10_i64.pow(u32::from(digits) - 3)), Type::BigInt);
+            arithmetic(Multiply, Expr::constant(Interval::from_ms(1), Type::Interval), super::arithmetic(Divide, value, per_ms)?)
+        }
+        _ => Ok(value),
+    }
 }
 
 fn error_hint(left: &Type, right: &Type) -> &'static str {
