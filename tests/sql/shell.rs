@@ -125,6 +125,8 @@ fn the_functions_of_ad_hoc_queries_are_listed() {
     let place = TestEnv::start_with(&[]);
     let listed = place.rows("SHOW FUNCTIONS").concat();
     assert!(["UCASE", "DATE_TRUNC", "MEDIAN", "ROW_NUMBER"].iter().all(|name| listed.contains(name)), "{listed}");
+    let round = place.rows("DESCRIBE FUNCTION round").concat();
+    assert!(round.contains("away from zero") && round.contains("returnType:BIGINT") && !round.contains('|'), "{round}");
     assert!(place.rows("DESCRIBE FUNCTION median").concat().contains("Functions in ad-hoc queries"));
 }
 
@@ -239,6 +241,23 @@ fn a_filter_or_projection_keeps_its_meaning_with_emit_changes() {
         printf '{"d": 6}\n{"d": 2.5}\n{"d": "x"}\n{"d": 7}\n' | ottla produce a.b; wait $! || cat printed"#,
     );
     assert_eq!(printed, "D\n\n5\n6\n2.5\n7.0\n");
+}
+
+#[test]
+fn a_query_that_bypasses_the_server_keeps_its_piped_output_and_warns_of_deleted_records() {
+    let place = TestEnv::start_with(&["sql"]);
+    place.topic("t", 1, &[r#"a|{"n": 1}"#, r#"b|{"n": 2}"#]);
+    place.ok("echo ottla.sql.url=$SERVER >p; ottla profile create p --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --command-config p");
+    let with = "WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON')";
+    place.ok(&format!(r#"ottla sql $SERVER "CREATE STREAM s (n INT) {with}; CREATE SOURCE TABLE u (k STRING PRIMARY KEY, n INT) {with}""#));
+    for query in ["'SELECT n FROM s'", "'SELECT n FROM s LIMIT 1'", "--output json 'EXPLAIN SELECT n FROM s EMIT CHANGES'"] {
+        assert_eq!(place.ok(&format!("ottla sql --profile p {query}")), place.ok(&format!("ottla sql $SERVER {query}")));
+    }
+    assert!(place.ok("ottla sql --profile p 'SELECT COUNT(*) FROM s'").ends_with("|\n"));
+    let warnings = || place.run("ottla sql --profile p 'SELECT * FROM u'").err;
+    assert_eq!(warnings(), "");
+    place.ok(r#"echo '{"partitions": [{"topic": "t", "partition": 0, "offset": 1}]}' >d; kafka-delete-records --offset-json-file d"#);
+    assert!(warnings().contains("U may have more rows on the server"));
 }
 
 #[test]

@@ -7,14 +7,16 @@ use ottla_sql::Properties;
 use ottla_sql_language::{Grammar, SqlError, SqlResult, split};
 use ottla_sql_server::DEFAULT_PORT;
 use ottla_sql_topics::{
-    AnyType, Route, ServerCatalog, ensure_semicolon, is_ad_hoc, is_standard, normalize_for_direct, parse_standard, sources_in,
+    AnyType, Route, ServerCatalog, as_ksql_filter, ensure_semicolon, is_ad_hoc, is_standard, normalize_for_direct, parse_standard,
+    sources_in,
 };
 
 use crate::diagnostic;
 use crate::direct::DirectBackend;
 use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
 use crate::remote::RemoteBackend;
-use crate::screen::Screen;
+use crate::screen::{Format, Screen};
+use crate::script::begins_with;
 
 const DIRECT_HINT: &str = "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
 
@@ -64,7 +66,15 @@ impl Backend {
                 notice.iter().try_for_each(|notice| screen.notice(notice))?;
                 return Ok(None);
             }
+            // Programs expect the server's description of a query.
+            (Route::DeclaredTopics, _)
+                if screen.format != Format::Table && begins_with(statement, &["EXPLAIN"]) && as_ksql_filter(statement).is_some() =>
+            {
+                screen.notice("the server explains this query, which runs here in standard SQL; --output table shows that plan")?;
+                return Ok(None);
+            }
             (Route::DeclaredTopics, Some(direct)) => {
+                catalog.retention_warnings(&direct.topics, statement).await.iter().try_for_each(|warning| screen.warn(warning))?;
                 direct.has_server_sources = true;
                 direct.starts_at_end = !is_ad_hoc(statement) && !server.reads_from_earliest(properties).await;
             }

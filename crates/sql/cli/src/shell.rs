@@ -144,6 +144,9 @@ impl<'a> Shell<'a> {
             (_, Backend::Remote(_)) if is_query && self.screen.format == Format::Plain => {
                 self.screen.line(if is_print { "Topic printing ceased" } else { "Query terminated" })?;
             }
+            (_, Backend::Direct(direct)) if is_query && direct.server_form(&self.screen, shown).is_some() => {
+                self.screen.line("Query terminated")?
+            }
             (StepOutcome::Stopped(_), Backend::Remote(_)) if !is_query => {
                 self.screen.warn("interrupted; the statement may still take effect")?
             }

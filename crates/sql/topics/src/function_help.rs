@@ -13,7 +13,10 @@ const MANUAL: &str = include_str!("standard-functions.txt");
 pub fn standard_function_help(statement: &str) -> Option<(Name, String)> {
     let Statement::DescribeFunction(function) = parse_statement(&ensure_semicolon(statement), &NoTypes).ok()? else { return None };
     let name = function.name.to_uppercase();
-    let rows = MANUAL.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")?.split_once(" | "));
+    let rows = MANUAL
+        .lines()
+        .take_while(|line| *line != "## Differences from PostgreSQL")
+        .filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")?.split_once(" | "));
     let lists_name = |calls: &str| calls.split('`').any(|call| call.split('(').next() == Some(name.as_str()));
     let rows = rows.filter(|(calls, result)| lists_name(calls) && !result.starts_with("As [in ksqlDB]"));
     let mut sentences: Vec<String> = rows.map(|(calls, result)| format!("{calls}: {}.", result.trim_end_matches('.'))).collect();

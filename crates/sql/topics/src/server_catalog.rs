@@ -76,6 +76,22 @@ impl ServerCatalog {
         }
     }
 
+    /// Warns of source tables for which the server may keep rows that their topics have lost.
+    pub async fn retention_warnings(&self, topics: &Topics, statement: &str) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let names = sources_in(statement).unwrap_or_default();
+        for name in names {
+            let Some(table) = self.description(&name) else { continue };
+            let topic = text(&table["topic"]);
+            if text(&table["statement"]).starts_with("CREATE SOURCE TABLE") && topics.has_deleted_records(&topic).await {
+                warnings.push(format!(
+                    "the oldest records of {topic} were deleted, so {name} may have more rows on the server; query it with ottla sql URL"
+                ));
+            }
+        }
+        warnings
+    }
+
     fn description(&self, name: &str) -> Option<&Json<'static>> {
         self.descriptions.iter().find(|known| text(&known["name"]).eq_ignore_ascii_case(name))
     }

@@ -1,7 +1,7 @@
 //! Inspects and normalizes a statement's text before planning.
 
 use ottla_sql_functions::{FunctionKind, function};
-use ottla_sql_language::ast::Statement;
+use ottla_sql_language::ast::{self, Statement};
 use ottla_sql_language::lexer::{Token, TokenKind, tokens};
 use ottla_sql_language::standard::{Query, is_query, parse_query};
 use ottla_sql_language::{Name, NoTypes, SqlResult, SqlType, TypeRegistry, parse_statement, quoted};
@@ -56,6 +56,17 @@ pub fn parse_standard(statement: &str, types: &dyn TypeRegistry) -> SqlResult<Qu
 /// has updates and deletions.
 pub(crate) fn uses_standard_engine(statement: &str, is_table: impl Fn(&Name) -> bool) -> bool {
     is_standard(statement) && (is_ad_hoc(&split_explain(statement).1) || !sources_in(statement).unwrap_or_default().iter().any(is_table))
+}
+
+/// Returns the query, also of an EXPLAIN, if it has the form of ksqlDB's pull queries and filters.
+pub fn as_ksql_filter(statement: &str) -> Option<ast::Query> {
+    let Statement::Query(query) = parse_statement(&ensure_semicolon(&split_explain(statement).1), &NoTypes).ok()? else { return None };
+    let standard = ottla_sql_standard::function_names();
+    let is_syntax = |name: &str| matches!(name, "CAST" | "STRUCT" | "MAP");
+    let is_foreign = |name: &String| {
+        function(name).map_or_else(|| standard.contains(name) && !is_syntax(name), |own| own.kind == FunctionKind::Aggregate)
+    };
+    (query.joins.is_empty() && query.group_by.is_empty() && !called_names(statement).iter().any(is_foreign)).then_some(*query)
 }
 
 /// Returns the byte ranges of possible topic names after `FROM`, `JOIN` or `DESCRIBE`.

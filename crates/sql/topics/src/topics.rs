@@ -77,6 +77,10 @@ impl Topics {
         &self.shared.cluster.admin
     }
 
+    pub(crate) async fn has_deleted_records(&self, topic: &str) -> bool {
+        self.shared.cluster.snapshot(topic).await.is_ok_and(|snapshot| snapshot.spans.values().any(|span| span.start > 0))
+    }
+
     /// The engine that holds the declared sources and types.
     pub fn engine(&self) -> &Engine {
         &self.engine

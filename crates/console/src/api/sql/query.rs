@@ -51,7 +51,13 @@ async fn route_query(call: &ApiCall, query: &ScriptStatement, declarations: &[Sc
     }
     let mut reader = Reader::connect(call, query.is_endless()).await;
     let route = match server::fetch_catalog(call).await {
-        Ok(catalog) => catalog.route(reader.as_mut().ok().map(Reader::topics_mut), text).await,
+        Ok(catalog) => {
+            let route = catalog.route(reader.as_mut().ok().map(Reader::topics_mut), text).await;
+            if let (Route::DeclaredTopics, Ok(reader)) = (&route, &mut reader) {
+                catalog.retention_warnings(reader.topics_mut(), text).await.iter().for_each(|warning| answer.warn(warning));
+            }
+            route
+        }
         Err(problem) => {
             if has_server {
                 answer.warn(&format!("{} Names therefore refer to topics, not to that server's streams or tables.", problem.message));

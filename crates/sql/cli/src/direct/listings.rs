@@ -63,20 +63,22 @@ pub(super) fn function_names() -> Value {
 }
 
 pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlResult<Value> {
-    if let Some((name, description)) = standard_function_help(statement) {
-        let kind = function(&name).map_or_else(|| "AD HOC".to_owned(), |found| format!("{:?}", found.kind).to_uppercase());
-        return Ok(json!({"@type": "describe_function", "name": &*name, "description": description, "type": kind, "functions": []}));
-    }
-    let Some(found) = function(&name.name) else {
+    let found = function(&name.name);
+    let standard = standard_function_help(statement).map(|(_, description)| description);
+    let Some(description) = standard.or_else(|| found.map(|found| found.description.to_owned())) else {
         return Err(SqlError::new(format!("Can't find any functions with the name '{}'", name.name)).at(name.place));
     };
-    let variants = found.variants().into_iter().map(|variant| {
-        let arguments =
-            variant.parameters.iter().map(|one| json!({"name": one.name, "type": one.type_name, "isVariadic": one.is_variadic}));
-        json!({"arguments": arguments.collect::<Value>(), "returnType": variant.return_type})
+    let variants = found.into_iter().flat_map(|found| found.variants()).map(|variant| {
+        let arguments = variant
+            .parameters
+            .iter()
+            .map(|one| json!({"name": one.name, "type": one.type_name, "description": "", "isVariadic": one.is_variadic}));
+        json!({"arguments": arguments.collect::<Value>(), "returnType": variant.return_type, "description": ""})
     });
-    let kind = format!("{:?}", found.kind).to_uppercase();
-    Ok(
-        json!({"@type": "describe_function", "name": found.name, "description": found.description, "type": kind, "functions": variants.collect::<Value>()}),
-    )
+    let kind = found.map_or_else(|| "AD HOC".to_owned(), |found| format!("{:?}", found.kind).to_uppercase());
+    // The keys are those of a server's response, which this can replace.
+    Ok(json!({
+        "@type": "describe_function", "name": name.name.to_uppercase(), "description": description, "author": "", "version": "",
+        "path": "internal", "functions": variants.collect::<Value>(), "type": kind, "statementText": statement, "warnings": [],
+    }))
 }

@@ -13,6 +13,7 @@ use crate::screen::Screen;
 pub(super) struct Printer<'a, 's> {
     screen: &'a mut Screen<'s>,
     types: Vec<SqlType>,
+    pub(super) row_count: u64,
     shows_progress: bool,
     bar: Option<ProgressBar>,
 }
@@ -21,7 +22,7 @@ impl<'a, 's> Printer<'a, 's> {
     pub(super) fn new(screen: &'a mut Screen<'s>) -> Printer<'a, 's> {
         let session = &*screen.session;
         let shows_progress = session.terminals.stderr && !session.quiet() && !session.compat();
-        Printer { screen, types: Vec::new(), shows_progress, bar: None }
+        Printer { screen, types: Vec::new(), row_count: 0, shows_progress, bar: None }
     }
 
     fn clear(&mut self) {
@@ -53,6 +54,7 @@ impl Sink for Printer<'_, '_> {
     fn row(&mut self, values: &[Value], is_tombstone: bool) -> anyhow::Result<()> {
         let cells = values.iter().zip(&self.types).map(|(value, sql_type)| cell_of(value, sql_type));
         self.screen.row(cells.collect(), is_tombstone)?;
+        self.row_count += 1;
         Ok(())
     }
 

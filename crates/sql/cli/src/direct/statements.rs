@@ -10,17 +10,17 @@ use ottla_client::ClientKind;
 use ottla_client::cluster::AutoCreate;
 use ottla_sql::{Engine, Properties, Source, check_property, session_property};
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
-use ottla_sql_language::ast::{Identifier, Listing, Statement};
+use ottla_sql_language::ast::{Identifier, Listing, Query, SourceKind, Statement};
 use ottla_sql_language::lexer::{is_reserved, tokens};
 use ottla_sql_language::{Name, Span, SqlError, SqlResult, quoted, quoted_if_needed};
 use ottla_sql_server::SUBSTITUTION_KEY;
-use ottla_sql_topics::{FIXED_CONFIG, Request, Topics, consumer_config, has_query, source_words};
+use ottla_sql_topics::{FIXED_CONFIG, Request, Topics, as_ksql_filter, consumer_config, has_query, source_words};
 use serde_json::{Value, json};
 
 use super::listings;
 use super::printer::Printer;
 use crate::entities;
-use crate::screen::Screen;
+use crate::screen::{Format, Screen};
 
 /// The default of `--max-memory`.
 const MAX_MEMORY_MB: u32 = 1024;
@@ -107,6 +107,16 @@ impl DirectBackend {
         Ok(sources)
     }
 
+    /// Returns the query if its output ends with the status lines of a server, which scripts expect.
+    pub(crate) fn server_form(&self, screen: &Screen<'_>, text: &str) -> Option<Query> {
+        (self.has_server_sources && screen.format == Format::Plain).then(|| as_ksql_filter(text)).flatten()
+    }
+
+    fn final_message(&self, query: &Query, row_count: u64) -> Option<&'static str> {
+        self.engine().source(&query.from.source.name).filter(|source| source.kind == SourceKind::Stream)?;
+        if query.limit.map(u64::from) == Some(row_count) { Some("Limit Reached") } else { query.is_pull().then_some("Query Completed") }
+    }
+
     /// Runs a statement. Returns false if unreadable records were skipped.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, text: &str, properties: &Properties) -> anyhow::Result<bool> {
         // Properties from `--config-file` have not been validated yet.
@@ -117,7 +127,14 @@ impl DirectBackend {
         if has_query(text) {
             let (row_limit, keeps_case, starts_at_end) = (screen.row_limit, screen.keeps_case, self.starts_at_end);
             let request = Request { text: text.to_owned(), properties: properties.clone(), row_limit, keeps_case, starts_at_end };
-            return self.topics.answer(request, &mut Printer::new(screen)).await;
+            let mut printer = Printer::new(screen);
+            let (is_whole, row_count) = (self.topics.answer(request, &mut printer).await?, printer.row_count);
+            drop(printer);
+            let query = self.server_form(screen, text).filter(|_| row_limit != Some(row_count));
+            if let Some(message) = query.and_then(|query| self.final_message(&query, row_count)) {
+                screen.line(message)?;
+            }
+            return Ok(is_whole);
         }
         let statement = self.engine().parse(text)?;
         let entity = match &statement {
