@@ -9,7 +9,7 @@ use super::comparisons::is_record_time;
 use super::{Binder, reject_at, with_span};
 use crate::aggregates::is_aggregate;
 use crate::expression::{Expr, Kind};
-use crate::functions::differences::check_cast;
+use crate::functions::differences::{check_cast, check_subscript};
 use crate::operators::{self, coerce, unify};
 use crate::plan::SubqueryKind;
 use crate::types::Type;
@@ -81,6 +81,7 @@ impl Binder<'_> {
             ExprKind::Field { base, field } => self.expression(base).and_then(|base| self.field_of(base, field)),
             ExprKind::Subscript { base, index } => {
                 let (base, index) = (self.expression(base)?, self.expression(index)?);
+                let index = check_subscript(&base.ty, index, &self.context);
                 self.part_of(base, |base| operators::subscript(base, index))
             }
             ExprKind::Sign { is_negative, value } => operators::unary_sign(*is_negative, self.expression(value)?),

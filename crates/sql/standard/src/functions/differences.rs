@@ -48,6 +48,14 @@ fn difference(name: &str, arguments: &[Expr]) -> Option<(&'static str, Test)> {
         ("LIKE" | "ILIKE", [_, pattern]) if constant_text(pattern).is_none_or(|pattern| pattern.contains('\\')) => {
             when(r"has no default escape character; add ESCAPE '\' or ESCAPE ''", |values, _| text(&values[1]).contains('\\'))
         }
+        ("UPPER", [_]) => when("can turn one letter into several, such as ß into SS; write UCASE", |values, _| {
+            !text(&values[0]).is_ascii() && text(&values[0]).chars().any(|letter| letter.to_uppercase().len() > 1)
+        }),
+        ("REGEXP_LIKE" | "REGEXP_SUBSTR" | "REGEXP_REPLACE" | "REGEXP_SPLIT_TO_ARRAY", [_, pattern, ..])
+            if constant_text(pattern).is_some_and(|pattern| pattern.replace(r"\\", "").contains(r"\b")) =>
+        {
+            when(r"reads \b as a word boundary, not as a backspace; write \< or \>", ALWAYS)
+        }
         ("REGEXP_MATCHES", _) => when("gives a BOOLEAN; write REGEXP_LIKE or REGEXP_SUBSTR", ALWAYS),
         ("REGEXP_REPLACE", [_, _, new]) if !super::patterns::has_backreference(new) => {
             when("replaces every match, and reads $1 as a group; add the flags 'g' or '' for PostgreSQL's function", |values, pattern| {
@@ -80,6 +88,15 @@ pub(super) fn is_array_of_arrays(list: &Expr) -> bool {
 
 fn is_nonzero_offset(digits: &str) -> bool {
     digits.contains(|digit| matches!(digit, '1'..='9'))
+}
+
+/// Adds a warning to the index of an array.
+pub(crate) fn check_subscript(base: &Type, index: Expr, context: &Context) -> Expr {
+    if !matches!(base, Type::Array(_)) || !index.ty.is_integer() {
+        return index;
+    }
+    let message = "unlike in PostgreSQL, a negative index counts from the end of an array; count from CARDINALITY";
+    context.warnings.when(message.to_owned(), |values| integer(&values[0]) < 0).on_value(index)
 }
 
 /// Adds a warning to the operand of a cast, if the cast needs one.

@@ -62,6 +62,10 @@ fn a_query_warns_once_and_only_if_its_values_are_affected() {
         ("REGEXP_REPLACE(zip, '0', '') FROM shop.sales", "295; 167", Some("every match")),
         ("SUBSTRING(zip, -1) FROM shop.sales", "5; 7", Some("negative start")),
         (r"'a_' LIKE 'a\_'", "false", Some("escape character")),
+        ("UPPER('ß')", "SS", Some("one letter into several")),
+        (r"REGEXP_LIKE('a b', '\bb')", "true", Some("word boundary")),
+        ("ARRAY[1, 2][-1]", "2", Some("negative index")),
+        (r"UPPER('ä'), UCASE('ß'), REGEXP_LIKE('a b', '\<b\>'), ARRAY[1, 2][2]", "Ä SS true 2", None),
         ("2e0::text", "2.0", Some("a DOUBLE becomes")),
         ("LOG(2, 8), REGEXP_REPLACE('ab', 'a', ''), SUBSTRING('ab', 2), INITCAP('a b'), ROUND(1.5e0)", "3.0 b b A B 2", None),
     ] {
