@@ -7,7 +7,6 @@ use ottla_sql_language::ast::ComparisonOperator;
 use ottla_wire::internal::Collect;
 
 use crate::function::{Function, Outcome};
-use crate::origin::Origin;
 use crate::types::Type;
 
 /// A query-wide unique id for a column or lambda parameter.
@@ -20,6 +19,20 @@ pub(crate) struct Expr {
     pub(crate) ty: Type,
     pub(crate) arguments: Vec<Expr>,
     pub(crate) origin: Origin,
+}
+
+/// What the binder knows about a value besides its type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Plain,
+    /// It is a whole number or a string only because the sampled values were.
+    Inferred,
+    /// PostgreSQL's `timestamp without time zone`. Any other TIMESTAMP is an instant.
+    LocalTime,
+    /// The days between two inferred dates, which also serve as an INTERVAL.
+    DayCount,
+    /// The same for two counts since 1970, with this many digits of a second.
+    EpochDifference(u8),
 }
 
 /// Ignores the origin, which does not affect the value.

@@ -1,20 +1,7 @@
-//! What the binder knows about a value besides its type.
+//! Derives the [`Origin`] of an expression from its inputs.
 
-use crate::expression::Expr;
+use crate::expression::{Expr, Origin};
 use crate::types::{TimeForm, Type};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
-    Plain,
-    /// It is a whole number or a string only because the sampled values were.
-    Inferred,
-    /// PostgreSQL's `timestamp without time zone`. Any other TIMESTAMP is an instant.
-    LocalTime,
-    /// The days between two inferred dates, which also serve as an INTERVAL.
-    DayCount,
-    /// The same for two counts since 1970, with this many digits of a second.
-    EpochDifference(u8),
-}
 
 impl Origin {
     /// Returns the origin of a value of type `ty` that is computed from `inputs`.

@@ -8,13 +8,12 @@ use super::pending::{POSITIONAL_FUNCTIONS, PendingAggregate, SortExpr, Stage, gu
 use super::rows::{Rows, append_tiebreakers};
 use super::{Binder, reject_at};
 use crate::aggregates::{self, is_aggregate};
-use crate::expression::{ColumnId, Expr};
+use crate::expression::{ColumnId, Expr, Origin};
 use crate::function::Function;
 use crate::functions::{differences, is_table_function, table_function};
 use crate::operators::decimals::{self, ANY_DECIMAL};
 use crate::operators::epoch_times::{as_epoch_count, epoch_digits};
 use crate::operators::{field, may_be_inexact, sort_key, to_timestamp};
-use crate::origin::Origin;
 use crate::plan::{AggregateCall, Op};
 use crate::types::Type;
 

@@ -8,11 +8,10 @@ use ottla_sql_language::standard::{self as syntax, ExprKind};
 use ottla_sql_language::{SqlResult, Value};
 
 use super::Binder;
-use crate::expression::Expr;
+use crate::expression::{Expr, Origin};
 use crate::operators::decimals::{compute, exact};
 use crate::operators::epoch_times::written_arithmetic;
 use crate::operators::values::{double, text};
-use crate::origin::Origin;
 use crate::types::Type;
 
 impl Binder<'_> {

@@ -5,9 +5,8 @@ use ottla_sql_language::{Name, SqlError, SqlResult};
 
 use super::rows::Rows;
 use super::{Binder, Output, Relation, reject_at, with_span};
-use crate::expression::{ColumnId, Expr};
+use crate::expression::{ColumnId, Expr, Origin};
 use crate::operators::{literal, needs_normalization, unify};
-use crate::origin::Origin;
 use crate::plan::{Op, Plan, Set, SortKey};
 use crate::types::Type;
 

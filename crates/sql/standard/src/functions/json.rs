@@ -6,13 +6,12 @@ use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Any, Text};
 use super::binding::{Call, Definition};
-use crate::expression::Expr;
+use crate::expression::{Expr, Origin};
 use crate::function::Outcome;
 use crate::operators::constants::constant_text;
 use crate::operators::decimals::ANY_DECIMAL;
 use crate::operators::values::{excerpt, items, no_value, null_result, raw_bytes, text};
 use crate::operators::{cast_to, field, literal, subscript};
-use crate::origin::Origin;
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[

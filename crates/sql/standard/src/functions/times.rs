@@ -9,14 +9,13 @@ use ottla_sql_language::{SqlResult, Value};
 use super::binding::Param::{Any, Integer, Number, Span, Text, Timestamp};
 use super::binding::{Call, CompiledArg, Definition};
 use super::{calendar, fallback, time_formats};
-use crate::expression::Expr;
+use crate::expression::{Expr, Origin};
 use crate::function::{Function, Outcome};
 use crate::operators::constants::{constant_text, literal, parse_if_numeric};
 use crate::operators::decimals::{exact, nearest_integer};
 use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
 use crate::operators::values::{double, excerpt, integer, no_value, text};
 use crate::operators::{arithmetic, cast_to, coerce, days_as_interval, time_form, to_date, to_timestamp};
-use crate::origin::Origin;
 use crate::types::{TimeForm, Type};
 
 pub(super) const FUNCTIONS: &[Definition] = &[

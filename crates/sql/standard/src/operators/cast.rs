@@ -19,9 +19,8 @@ use super::presentation::{display_type, to_display_value};
 use super::stream_plan;
 use super::time_text::{parse_instant, time_of_day};
 use super::values::{check_value_size, collect_array, double, excerpt, integer, items, no_value, text};
-use crate::expression::Expr;
+use crate::expression::{Expr, Origin};
 use crate::function::{Failure, Outcome};
-use crate::origin::Origin;
 use crate::types::Type;
 
 /// Converts a value that is not NULL.

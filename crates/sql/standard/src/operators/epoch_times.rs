@@ -7,9 +7,8 @@ use ottla_sql_language::{SqlResult, Value};
 use super::arithmetic;
 use super::time_text::parse_instant;
 use super::values::{checked_integer, text};
-use crate::expression::Expr;
+use crate::expression::{Expr, Origin};
 use crate::function::Outcome;
-use crate::origin::Origin;
 use crate::types::{TimeForm, Type};
 
 /// Returns the digits of a second that the count has.

@@ -13,9 +13,8 @@ use super::interval::{Interval, out_of_range};
 use super::mismatch::unsupported;
 use super::time_text;
 use super::values::{checked_integer, integer};
-use crate::expression::Expr;
+use crate::expression::{Expr, Origin};
 use crate::function::Outcome;
-use crate::origin::Origin;
 use crate::types::{TimeForm, Type};
 
 /// Binds arithmetic in which at least one operand is a time or an interval.
