@@ -57,7 +57,7 @@ pub(super) struct SenderConfig {
 enum Event {
     Connected { broker: i32, outcome: Result<Connection, ClientError> },
     ProducerId(Result<ProducerIdAndEpoch, ClientError>),
-    Coordinated { job: Job, answer: JobResponse, raises_epochs: Option<bool> },
+    Coordinated { job: Box<Job>, answer: JobResponse, raises_epochs: Option<bool> },
     Refreshed(Result<(), ClientError>),
 }
 
@@ -358,7 +358,7 @@ impl Sender {
                 let key = key.to_owned();
                 let mut accumulator = self.shared.accumulator();
                 let Some(transactions) = &mut accumulator.transactions else { return };
-                let follow_up = transactions.answered(job, answer, raises_epochs, Instant::now());
+                let follow_up = transactions.answered(*job, answer, raises_epochs, Instant::now());
                 if follow_up.reset_sequences {
                     accumulator.reset_sequences();
                 }
@@ -420,7 +420,7 @@ impl Sender {
             let cluster = self.cluster.clone();
             self.tasks.spawn(async move {
                 let (answer, raises_epochs) = coordination::send_job(&cluster, &job).await;
-                Event::Coordinated { job, answer, raises_epochs }
+                Event::Coordinated { job: Box::new(job), answer, raises_epochs }
             });
         }
     }

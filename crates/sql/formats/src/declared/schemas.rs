@@ -75,14 +75,17 @@ struct Writer {
     resolved: Option<(Arc<Node>, bool)>,
 }
 
+/// A schema and its indexes in `TopicSchemas::writers`.
+type KnownSchema = (Arc<ParsedSchema>, Vec<usize>);
+
 #[derive(Clone)]
 pub(crate) struct TopicSchemas {
     registry: Arc<dyn SchemaRegistry>,
     subject: String,
     part: Part,
     latest: Option<Arc<ParsedSchema>>,
-    /// Each id's schema and its indexes in `writers`. `None` if the registry does not know it.
-    by_id: HashMap<SchemaId, Option<(Arc<ParsedSchema>, Vec<usize>)>>,
+    /// `None` if the registry does not know the id.
+    by_id: HashMap<SchemaId, Option<KnownSchema>>,
     writers: Vec<Writer>,
     /// The types that the columns come from, newest first.
     readers: Vec<RecordType>,

@@ -478,7 +478,8 @@ fn a_full_disk_postpones_a_reset_without_changing_the_log() {
     let (log, batch) = (fixture.open(), plain_batch(START_MS, &["value"]));
     let source_fixture = Fixture::new(LogConfig::default());
     let source = source_fixture.open();
-    let changes: [(&dyn Fn() -> Result<(), StorageError>, i64); 4] = [
+    type Change<'a> = &'a dyn Fn() -> Result<(), StorageError>;
+    let changes: [(Change<'_>, i64); 4] = [
         (&|| log.truncate_to(2).map(drop), 2),
         (&|| log.truncate_fully_and_start_at(20), 20),
         (&|| log.truncate_to(10).map(drop), 10),
