@@ -87,7 +87,7 @@ impl Binder<'_> {
             ExprKind::Sign { is_negative, value } => operators::unary_sign(*is_negative, self.expression(value)?),
             ExprKind::Arithmetic { operator: ArithmeticOperator::Divide, left, right } => self.division(left, right),
             ExprKind::Arithmetic { operator, left, right } => {
-                operators::epoch_times::written_arithmetic(*operator, self.expression(left)?, self.expression(right)?)
+                operators::written_arithmetic(*operator, self.expression(left)?, self.expression(right)?)
             }
             ExprKind::Comparison { operator, left, right } => self.comparison(*operator, left, right),
             ExprKind::Logical { operator, operands } => {

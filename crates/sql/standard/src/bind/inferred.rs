@@ -10,8 +10,8 @@ use ottla_sql_language::{SqlResult, Value};
 use super::Binder;
 use crate::expression::{Expr, Origin};
 use crate::operators::decimals::{compute, exact};
-use crate::operators::epoch_times::written_arithmetic;
 use crate::operators::values::{double, text};
+use crate::operators::written_arithmetic;
 use crate::types::Type;
 
 impl Binder<'_> {

@@ -6,11 +6,12 @@ use ottla_sql_language::{SqlError, SqlResult, Value};
 
 use super::constants::parse_if_numeric;
 use super::decimals::{self, exact};
+use super::epoch_times::{as_epoch_count, epoch_digits};
 use super::interval::Interval;
 use super::mismatch::unsupported;
 use super::time_arithmetic;
 use super::values::{check_bytes, checked_integer, double, integer, no_value, null_result, text};
-use crate::expression::{Expr, Kind};
+use crate::expression::{Expr, Kind, Origin};
 use crate::function::Outcome;
 use crate::types::Type;
 
@@ -36,6 +37,19 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         return Err(unsupported(operator, &left.ty, &right.ty, "Cast both sides to numbers or times."));
     }
     Ok(numeric_operation(operator, left, right))
+}
+
+/// Binds an operator that the query itself writes.
+pub(crate) fn written_arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
+    let shared_digits = epoch_digits(&left.ty).filter(|digits| epoch_digits(&right.ty) == Some(*digits));
+    if shared_digits.is_none() && !left.ty.is_number() && !right.ty.is_number() {
+        return arithmetic(operator, left, right);
+    }
+    let result = arithmetic(operator, as_epoch_count(left), as_epoch_count(right))?;
+    Ok(match shared_digits {
+        Some(digits) if operator == ArithmeticOperator::Subtract => result.with_origin(Origin::EpochDifference(digits)),
+        _ => result,
+    })
 }
 
 /// The function name includes the numeric type, because a coercion may change the call's type.

@@ -1,13 +1,11 @@
 //! Times that a schema stores as a count since 1970, such as Avro's `timestamp-micros`. They are
 //! shown as text, and are that count wherever a number is expected, as in a declared stream.
 
-use ottla_sql_language::ast::ArithmeticOperator;
-use ottla_sql_language::{SqlResult, Value};
+use ottla_sql_language::Value;
 
-use super::arithmetic;
 use super::time_text::parse_instant;
 use super::values::{checked_integer, text};
-use crate::expression::{Expr, Origin};
+use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::types::{TimeForm, Type};
 
@@ -26,17 +24,4 @@ pub(super) fn epoch_count(time: &Value, digits: u8) -> Outcome {
     let last_digits = text(time).split_once('.').and_then(|(_, fraction)| fraction.get(6..9)?.parse::<i128>().ok());
     let nanos = parse_instant(text(time)).map(|micros| i128::from(micros) * 1000 + last_digits.unwrap_or(0));
     checked_integer(nanos.and_then(|nanos| i64::try_from(nanos.div_euclid(10_i128.pow(9 - u32::from(digits)))).ok()), false)
-}
-
-/// Binds an operator that the query itself writes.
-pub(crate) fn written_arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
-    let shared_digits = epoch_digits(&left.ty).filter(|digits| epoch_digits(&right.ty) == Some(*digits));
-    if shared_digits.is_none() && !left.ty.is_number() && !right.ty.is_number() {
-        return arithmetic(operator, left, right);
-    }
-    let result = arithmetic(operator, as_epoch_count(left), as_epoch_count(right))?;
-    Ok(match shared_digits {
-        Some(digits) if operator == ArithmeticOperator::Subtract => result.with_origin(Origin::EpochDifference(digits)),
-        _ => result,
-    })
 }

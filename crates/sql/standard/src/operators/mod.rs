@@ -24,7 +24,7 @@ mod time_arithmetic;
 mod time_text;
 pub(crate) mod values;
 
-pub(crate) use self::arithmetic::{arithmetic, may_be_inexact, unary_sign};
+pub(crate) use self::arithmetic::{arithmetic, may_be_inexact, unary_sign, written_arithmetic};
 pub(crate) use self::cast::{cast, cast_to, to_date, to_integer, to_timestamp};
 pub(crate) use self::common_type::{coerce, unify};
 pub(crate) use self::comparison::{coerce_operands, compare, in_array, in_list, key_of, needs_normalization, sort_key};

@@ -12,7 +12,7 @@ use super::decimals::{self, exact};
 use super::interval::{Interval, out_of_range};
 use super::mismatch::unsupported;
 use super::time_text;
-use super::values::{checked_integer, integer};
+use super::values::{checked_integer, double, integer};
 use crate::expression::{Expr, Origin};
 use crate::function::Outcome;
 use crate::types::{TimeForm, Type};
@@ -75,13 +75,14 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     }
 }
 
-/// Converts a difference of inferred dates or of counts since 1970, so that a query for timestamps works on them.
+/// Converts a difference of inferred dates, or of counts since 1970, where an INTERVAL is expected.
 pub(crate) fn days_as_interval(value: Expr) -> SqlResult<Expr> {
     match value.origin {
         Origin::DayCount => arithmetic(Multiply, Expr::constant(Interval::DAY, Type::Interval), value),
         Origin::EpochDifference(digits) => {
-            let per_ms = Expr::constant(Value::BigInt(10_i64.pow(u32::from(digits) - 3)), Type::BigInt);
-            arithmetic(Multiply, Expr::constant(Interval::from_ms(1), Type::Interval), super::arithmetic(Divide, value, per_ms)?)
+            let per_ms = 10_f64.powi(i32::from(digits) - 3);
+            let ms = Expr::strict_call("MILLISECONDS", Type::Double, vec![value], move |values| Ok((double(&values[0]) / per_ms).into()));
+            arithmetic(Multiply, Expr::constant(Interval::from_ms(1), Type::Interval), ms)
         }
         _ => Ok(value),
     }
