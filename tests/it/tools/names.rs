@@ -119,7 +119,7 @@ async fn the_errors_of_every_tool_are_one_harmless_line() {
 /// A tool that opened a standard stream itself would bypass the session's escaping.
 #[test]
 fn tools_write_only_to_the_streams_of_their_session() {
-    const CHECKED: [&str; 8] = [
+    const CHECKED: [&str; 9] = [
         // Exempt: the stuck task holds the session, and the message has no user input.
         "cli/src/signals.rs",
         "connect/waiting.rs",
@@ -129,6 +129,8 @@ fn tools_write_only_to_the_streams_of_their_session() {
         "console_consumer/stop.rs",
         "console_producer/prompt/mod.rs",
         "src/screen.rs",
+        // Clients call it from their own tasks, and it escapes the cause itself.
+        "retry_notices.rs",
     ];
     let mut folders = Vec::from(
         ["crates/tools/admin-tools/src", "crates/tools/cli/src", "crates/tools/record-tools/src", "crates/tools/commands/src"]

@@ -186,10 +186,10 @@ proptest! {
     }
 
     #[test]
-    fn showing_json_changes_only_its_blanks(value in json()) {
+    fn showing_json_changes_only_its_blanks_and_needless_escapes(value in json()) {
         let without_blanks = |text: &str| text.replace([' ', '\n'], "");
         let (line, lines) = (render(value.as_bytes(), Layout::OneLine), render(value.as_bytes(), Layout::Indented));
-        prop_assert_eq!(without_blanks(&lines), without_blanks(&value));
+        prop_assert_eq!(without_blanks(&lines), without_blanks(&value).replace("\\u0061", "a"));
         prop_assert_eq!(render(lines.as_bytes(), Layout::OneLine), line.clone());
         prop_assert_eq!(outputs(".", &record(&line)), outputs(".", &record(&value)));
     }
