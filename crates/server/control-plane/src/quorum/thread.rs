@@ -605,8 +605,15 @@ impl QuorumThread {
         if state.leader_id.is_some() {
             self.committed_offset.sync()?;
         }
-        fs::write_atomically(&self.dir.join(QUORUM_STATE), self.format_quorum_state(&state).as_bytes())?;
-        Ok(())
+        match fs::write_atomically(&self.dir.join(QUORUM_STATE), self.format_quorum_state(&state).as_bytes()) {
+            // A node without the controller role never votes. If it restarts with an outdated
+            // file, it learns the epoch from its log and from the controllers.
+            Err(error) if error.is_full() && !self.is_controller => {
+                tracing::warn!(%error, "no space to store the new controller epoch, continuing without it");
+                Ok(())
+            }
+            written => Ok(written?),
+        }
     }
 
     fn format_quorum_state(&self, state: &QuorumState) -> String {
