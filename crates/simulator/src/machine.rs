@@ -25,6 +25,8 @@ pub(crate) struct Incarnation {
     pub(crate) wakes_at_ns: Option<u64>,
     /// The indexes of the disks that are hung or full now, or are in `failed_disks`.
     pub(crate) bad_disks: BTreeSet<usize>,
+    /// The indexes of the disks that are hung now.
+    pub(crate) hung_disks: BTreeSet<usize>,
     /// The disks that failed or were missing while this process ran. Only they justify a restart.
     pub(crate) failed_disks: BTreeSet<usize>,
     /// The disks that had no space, not even the reserve, at some time while this process ran.
@@ -124,6 +126,7 @@ impl Machine {
             id: self.id(),
             process: self.process().filter(|_| !self.is_misformatted)?,
             log_dirs: self.log_dirs(),
+            hung_log_dirs: self.life.as_ref()?.hung_disks.iter().map(|&place| self.directory.join(Machine::log_dir(place))).collect(),
             metadata_log: self.metadata_log(),
             damage: self.damage.clone(),
         })

@@ -165,6 +165,7 @@ impl<'a> World<'a> {
         self.kernel.set_health(self.machines[index].disks[place], health);
         if let Some(life) = &mut self.machines[index].life {
             life.bad_disks.insert(place);
+            life.hung_disks.extend((health == Health::Hung).then_some(place));
             life.failed_disks.extend(self.plan.is_disk_failure(health).then_some(place));
             life.filled_disks.extend(matches!(health, Health::Full(_)).then_some(place));
         }
@@ -176,7 +177,9 @@ impl<'a> World<'a> {
 
     pub(crate) fn repair_disk(&mut self, index: usize, place: usize) {
         self.kernel.set_health(self.machines[index].disks[place], Health::Good);
-        if let Some(life) = self.machines[index].life.as_mut().filter(|life| !life.failed_disks.contains(&place)) {
+        let Some(life) = &mut self.machines[index].life else { return };
+        life.hung_disks.remove(&place);
+        if !life.failed_disks.contains(&place) {
             life.bad_disks.remove(&place);
         }
     }

@@ -51,6 +51,7 @@ pub(crate) struct Node {
     pub(crate) id: i32,
     pub(crate) process: ProcessId,
     pub(crate) log_dirs: Vec<PathBuf>,
+    pub(crate) hung_log_dirs: Vec<PathBuf>,
     pub(crate) metadata_log: PathBuf,
     pub(crate) damage: Vec<Rc<Damage>>,
 }
@@ -238,7 +239,11 @@ impl InvariantChecker {
     /// it is a cluster node.
     pub(crate) fn sent(&mut self, node: Option<&Node>, connection: SocketId, is_server: bool, bytes: &[u8]) -> Result<bool> {
         let mut wants_snapshot = false;
-        for claim in self.tap.sent(connection, is_server, bytes)? {
+        let is_on_hung_disk = |key: PartitionKey| {
+            let replica = node.zip(self.ledgers.get(&key));
+            replica.is_some_and(|(node, ledger)| !segments::directories(&node.hung_log_dirs, &ledger.topic, key.0, key.1).is_empty())
+        };
+        for claim in self.tap.sent(connection, is_server, bytes, is_on_hung_disk)? {
             let Some(node) = node else { continue };
             match claim {
                 Observation::WantsSnapshot => wants_snapshot = true,

@@ -38,7 +38,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn follow(&mut self, request: &FetchRequest, response: &FetchResponse) -> Vec<((Uuid, i32), FetchOmission)> {
+    pub(super) fn follow(
+        &mut self,
+        request: &FetchRequest,
+        response: &FetchResponse,
+        is_on_hung_disk: impl Fn((Uuid, i32)) -> bool,
+    ) -> Vec<((Uuid, i32), FetchOmission)> {
         let is_full = FULL_FETCH_EPOCHS.contains(&request.session_epoch);
         if response.error_code != 0 || !(is_full || self.next == Some((request.session_id, request.session_epoch))) {
             *self = Session::default();
@@ -69,7 +74,8 @@ impl Session {
         // many responses as there are partitions.
         let max_skips = 2 * self.wanted.len() + 2;
         for (key, wanted) in &mut self.wanted {
-            let waits = wanted.offset < wanted.readable_below && !served.contains(key);
+            // A broker cannot read from a hung disk, and must keep serving its other disks.
+            let waits = wanted.offset < wanted.readable_below && !served.contains(key) && !is_on_hung_disk(*key);
             wanted.passed_over = if waits { wanted.passed_over + usize::from(!served.is_empty()) } else { 0 };
             omissions.extend(
                 (wanted.passed_over > max_skips)
@@ -117,7 +123,7 @@ mod tests {
     use super::*;
 
     /// Simulates a fetch of two partitions that returns one record, from partition `served`.
-    fn fetch(session: &mut Session, offsets: [i64; 2], (served, at): (i32, i64)) -> Vec<(i32, FetchOmission)> {
+    fn fetch(session: &mut Session, offsets: [i64; 2], (served, at): (i32, i64), hung: Option<i32>) -> Vec<(i32, FetchOmission)> {
         let asked = (0..).zip(offsets).map(|(partition, fetch_offset)| FetchPartition { partition, fetch_offset, ..Default::default() });
         let topics = vec![FetchTopic { partitions: asked.collect(), ..Default::default() }];
         let mut batch = BatchBuilder::new(Compression::None).base_offset(at);
@@ -130,21 +136,30 @@ mod tests {
             ..Default::default()
         };
         let responses = vec![FetchableTopicResponse { partitions: vec![data(0), data(1)], ..Default::default() }];
-        let omissions = session.follow(&FetchRequest { topics, ..Default::default() }, &FetchResponse { responses, ..Default::default() });
+        let (request, response) = (FetchRequest { topics, ..Default::default() }, FetchResponse { responses, ..Default::default() });
+        let omissions = session.follow(&request, &response, |(_, index)| hung == Some(index));
         omissions.into_iter().map(|((_, index), omission)| (index, omission)).collect()
     }
 
     #[test]
     fn offsets_before_the_first_batch_are_skipped() {
-        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 3)), []);
-        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 7)), [(0, FetchOmission::Skipped(3..7))]);
+        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 3), None), []);
+        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 7), None), [(0, FetchOmission::Skipped(3..7))]);
     }
 
     #[test]
     fn partition_is_starved_only_if_never_served() {
         let mut session = Session::default();
-        assert!((0..20).all(|turn| fetch(&mut session, [(turn + 1) / 2, turn / 2], (turn as i32 % 2, turn / 2)).is_empty()));
-        let found: Vec<_> = (10..17).flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset))).collect();
+        assert!((0..20).all(|turn| fetch(&mut session, [(turn + 1) / 2, turn / 2], (turn as i32 % 2, turn / 2), None).is_empty()));
+        let found: Vec<_> = (10..17).flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset), None)).collect();
         assert_eq!(found, [(1, FetchOmission::Starved { offset: 10, times: 7 })]);
+    }
+
+    #[test]
+    fn only_a_partition_on_a_hung_disk_may_wait_and_only_during_the_hang() {
+        let mut session = Session::default();
+        assert!((0..20).all(|offset| fetch(&mut session, [offset, 0], (0, offset), Some(1)).is_empty()));
+        let found: Vec<_> = (20..27).flat_map(|offset| fetch(&mut session, [offset, 0], (0, offset), Some(0))).collect();
+        assert_eq!(found, [(1, FetchOmission::Starved { offset: 0, times: 7 })]);
     }
 }

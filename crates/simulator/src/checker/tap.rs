@@ -88,7 +88,13 @@ pub(super) struct TrafficDecoder {
 }
 
 impl TrafficDecoder {
-    pub(super) fn sent(&mut self, id: SocketId, is_server: bool, bytes: &[u8]) -> Result<Vec<Observation>> {
+    pub(super) fn sent(
+        &mut self,
+        id: SocketId,
+        is_server: bool,
+        bytes: &[u8],
+        is_on_hung_disk: impl Fn((Uuid, i32)) -> bool,
+    ) -> Result<Vec<Observation>> {
         let connection = self.connections.entry(id).or_default();
         let unfinished = &mut connection.unfinished[usize::from(is_server)];
         unfinished.extend_from_slice(bytes);
@@ -127,7 +133,7 @@ impl TrafficDecoder {
                     }
                     PendingRequest::Fetch(request) => {
                         let response = FetchResponse::decode(&mut reader, version)?;
-                        let omissions = connection.session.follow(&request, &response);
+                        let omissions = connection.session.follow(&request, &response, &is_on_hung_disk);
                         claims.extend(observe_fetch_response(&request, response));
                         claims.extend(omissions.into_iter().map(|(key, omission)| Observation::Omitted(key, omission)));
                     }
