@@ -11,12 +11,18 @@ use tokio::process::{Child, Command};
 
 /// Starts `ottla serve --secure`, and returns it with the command that it prints.
 async fn serve(options: &[&str]) -> (Child, String) {
+    let (node, advice) = serve_with_advice(options).await;
+    (node, advice.strip_prefix("connect with: ").expect("a command").to_owned())
+}
+
+/// Starts `ottla serve --secure`, and returns it with the line after its ready line.
+async fn serve_with_advice(options: &[&str]) -> (Child, String) {
     let mut command = Command::from(command(&["--secure", "--listen", "127.0.0.1:0"]));
     let mut node = command.args(options).stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
     let mut lines = BufReader::new(node.stdout.take().expect("a pipe")).lines();
     let mut next = async || lines.next_line().await.expect("text").expect("a line");
     assert!(next().await.starts_with("ottla ready on "));
-    (node, next().await.strip_prefix("connect with: ").expect("a command").to_owned())
+    (node, next().await)
 }
 
 async fn stop(mut node: Child) {
@@ -165,6 +171,23 @@ async fn a_password_change_reaches_every_node_and_mechanism() {
         assert_eq!(succeeds(&format!("ottla {}.new", words.join(" "))).await, "admin\n");
     }
     stop(node).await;
+}
+
+#[tokio::test]
+async fn a_start_after_a_change_of_admins_password_prints_how_to_reset_it() {
+    for nodes in [&[][..], &["--nodes", "2"]] {
+        let (_keep, data) = data_dir();
+        let options = [&["--data", data.to_str().expect("text")], nodes].concat();
+        let (node, list) = serve(&options).await;
+        succeeds(&list.replace("topics --list", "configs --alter --user admin --add-config SCRAM-SHA-512=[password=p]")).await;
+        stop(node).await;
+        let (node, advice) = serve_with_advice(&options).await;
+        succeeds(advice.split_once("run this and restart: ").expect(&advice).1).await;
+        stop(node).await;
+        let (node, list) = serve(&options).await;
+        succeeds(&list).await;
+        stop(node).await;
+    }
 }
 
 #[tokio::test]

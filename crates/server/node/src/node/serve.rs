@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_log::internal::Workers;
+use ottla_security::certificates::ADMIN;
 use ottla_service::colocated::ColocatedService;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::open_files;
@@ -200,8 +201,12 @@ async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Op
         server.shutdown().await;
         return Err(failure);
     }
+    let is_admin_password_changed = server.outdated_logins.iter().any(|user| user == ADMIN);
     {
         let mut out = std::io::stdout().lock();
+        if has_parent && is_admin_password_changed {
+            let _ = writeln!(out, "{}", nodes::ADMIN_PASSWORD_CHANGED);
+        }
         // Ignore write errors, so that a closed standard output does not stop the node.
         let _ = writeln!(
             out,
@@ -213,7 +218,7 @@ async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Op
         let _ = out.flush();
     }
     if let Some(secured) = secured {
-        secured.print_how_to_connect(server.address(), &server.outdated_logins);
+        secured.print_how_to_connect(server.address(), is_admin_password_changed);
     }
     colocated_services.print_ready();
     // Container tooling waits for one of these log lines from Apache Kafka.

@@ -37,6 +37,9 @@ use crate::service_states;
 /// How long to wait for a node to exit before stopping the next one.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A node prints this line before its ready line if admin's generated password no longer works.
+pub(super) const ADMIN_PASSWORD_CHANGED: &str = "admin password changed";
+
 /// A node of the cluster before its process runs.
 struct PlannedNode {
     id: u16,
@@ -58,6 +61,7 @@ impl PlannedNode {
 
 /// A lifecycle event of a node's process.
 enum Event {
+    AdminPasswordChanged,
     Ready { id: u16, line: String },
     Ended { id: u16, status: ExitStatus },
 }
@@ -139,9 +143,11 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
     }
     let mut addresses = BTreeMap::new();
     let mut services = RunningServices::default();
+    let mut is_admin_password_changed = false;
     let result = loop {
         tokio::select! {
             event = happened.recv() => match event {
+                Some(Event::AdminPasswordChanged) => is_admin_password_changed = true,
                 Some(Event::Ready { id, line }) => {
                     addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
                     if addresses.len() == nodes.len() {
@@ -159,7 +165,7 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                         }
                         let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
                         if let Some(secured) = secured {
-                            secured.print_how_to_connect(&all, &[]);
+                            secured.print_how_to_connect(&all, is_admin_password_changed);
                         }
                         services.print_ready();
                     }
@@ -262,7 +268,7 @@ async fn send_service_states(mut input: ChildStdin) {
 fn monitor_child(id: u16, mut child: Child, events: &UnboundedSender<Event>) {
     if let Some(out) = child.stdout.take() {
         for line in BufReader::new(out).lines().map_while(Result::ok) {
-            let _ = events.send(Event::Ready { id, line });
+            let _ = events.send(if line == ADMIN_PASSWORD_CHANGED { Event::AdminPasswordChanged } else { Event::Ready { id, line } });
         }
     }
     if let Ok(status) = child.wait() {

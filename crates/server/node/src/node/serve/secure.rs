@@ -75,8 +75,8 @@ impl SecureSetup {
         file.parent().unwrap_or(&file).to_owned()
     }
 
-    pub(super) fn print_how_to_connect(&self, address: &str, outdated_logins: &[String]) {
-        let line = if outdated_logins.iter().any(|user| user == ADMIN) {
+    pub(super) fn print_how_to_connect(&self, address: &str, is_admin_password_changed: bool) {
+        let line = if is_admin_password_changed {
             let reset = format!("ottla certificates {} --revoke {ADMIN}", shell_word(&self.path().to_string_lossy()));
             format!("{ADMIN} no longer has the generated password; if you are locked out, run this and restart: {reset}")
         } else {
