@@ -76,13 +76,25 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
     shell(&format!("ottla profile create team -b {} --command-config client.properties --use", serve.broker()));
     browser.change("subject/register", record_schema(json!([])));
     let sink = json!({"connector.class": "FileStreamSink", "topics": "t", "file": "out"});
-    for (route, mut request) in [
+    let command_of = |route: &str, mut request: Value| {
+        request["preview"] = true.into();
+        browser.ask(route, request)["command"].as_str().expect("a command").to_owned()
+    };
+    for (route, request) in [
         ("topic/create", json!({"topic": "t"})),
         ("subject/level", json!({"subject": "typed-value", "level": "FULL"})),
         ("connector/configure", json!({"connector": "sink", "isNew": true, "changes": sink})),
         ("sql/execute", json!({"sql": "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');"})),
     ] {
-        request["preview"] = true.into();
-        shell(browser.ask(route, request)["command"].as_str().expect("a command"));
+        shell(&command_of(route, request));
     }
+    eventually("the task runs", || {
+        (browser.post("connector", &json!({"connector": "sink"})).json()["connector"]["tasks"][0]["state"] == "RUNNING").then_some(())
+    });
+    let restart = command_of("connector/control", json!({"connector": "sink", "action": "restart", "task": 0}));
+    assert_eq!(shell(&restart), "Restarting task 0 of connector sink.\n");
+    // On a terminal, this command prompts for the password.
+    let add_user = command_of("user/set", json!({"user": "bob", "mechanism": "SCRAM-SHA-256", "password": "p"}));
+    shell(&format!("echo p > password && {add_user} --password-file password"));
+    eventually("the user exists", || (shell("ottla users") == "admin\nbob\n").then_some(()));
 }

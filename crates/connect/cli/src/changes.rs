@@ -129,17 +129,20 @@ pub(crate) async fn run_lifecycle_action(
     action: &str,
     names: &[String],
 ) -> anyhow::Result<Exit> {
+    options.conflict("task", &["only-failed"])?;
+    let (restart, restarting) = match (options.parsed::<u32>("task")?, options.has("only-failed")) {
+        (Some(task), _) => (format!("/tasks/{task}/restart"), format!("Restarting task {task} of")),
+        (None, true) => ("/restart?includeTasks=true&onlyFailed=true".to_owned(), "Restarting the failed parts of".to_owned()),
+        (None, false) => ("/restart?includeTasks=true&onlyFailed=false".to_owned(), "Restarting".to_owned()),
+    };
     for name in names {
         client.connector_summary(name).await?;
     }
-    let restart = format!("/restart?includeTasks=true&onlyFailed={}", options.has("only-failed"));
     let (method, below, verb) = match action {
         "pause" => (Method::PUT, "/pause", "Pausing"),
         "stop" => (Method::PUT, "/stop", "Stopping"),
         "resume" => (Method::PUT, "/resume", "Resuming"),
-        "restart" => {
-            (Method::POST, restart.as_str(), if options.has("only-failed") { "Restarting the failed parts of" } else { "Restarting" })
-        }
+        "restart" => (Method::POST, restart.as_str(), restarting.as_str()),
         _ => (Method::DELETE, "", "Deleted"),
     };
     let question = format!("Delete {}? The config is lost; the offsets stay.", join_names(names, "and"));

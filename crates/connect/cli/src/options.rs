@@ -28,7 +28,7 @@ const ACTIONS: [Action; 16] = [
     Action { name: "pause", about: "Pause connectors", operands: "CONNECTOR...", flags: &[] },
     Action { name: "stop", about: "Stop connectors and their tasks", operands: "CONNECTOR...", flags: &[] },
     Action { name: "resume", about: "Resume connectors", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "restart", about: "Restart connectors", operands: "CONNECTOR...", flags: &["only-failed"] },
+    Action { name: "restart", about: "Restart connectors", operands: "CONNECTOR...", flags: &["only-failed", "task"] },
     Action { name: "delete", about: "Delete connectors", operands: "CONNECTOR...", flags: &[] },
     Action { name: "check", about: "Check which connectors can run on ottla", operands: "[URL]", flags: &[] },
     Action { name: "move", about: "Move connectors from Java workers to ottla", operands: "CONNECTOR...", flags: &["java"] },
@@ -73,6 +73,7 @@ pub fn command() -> Command {
         .args([
             flag("dry-run", "Preview create, apply or resend"),
             flag("only-failed", "Restart only failed connectors and tasks"),
+            value("task", "ID", "Restart only this task"),
             flag("java", "Move the connectors back to Java workers"),
             flag("clear", "Clear the ledger after you have repaired the copy"),
             flag("cancel", "Cancel the snapshots of the given tables, or of all tables"),

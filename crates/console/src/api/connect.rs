@@ -366,7 +366,7 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
     rest.get(&connector_path(call, "")?).await?;
     let (path, deletes) = (connector_path(call, &below)?, action == "delete");
     let (what, command) = match task {
-        Some(task) => (format!("Task {task} of '{name}'"), format!("curl -X POST {}", shell_word(&format!("{}{path}", rest.url())))),
+        Some(task) => (format!("Task {task} of '{name}'"), cli_command(call, rest, &format!("restart --task {task} {}", shell_word(name)))),
         None => (format!("Connector '{name}'"), cli_command(call, rest, &format!("{action} {}", shell_word(name)))),
     };
     let effect = format!("{what} will be {done}.");
