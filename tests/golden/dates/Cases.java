@@ -2,7 +2,7 @@
 //
 // `java Cases.java format` prints format.jsonl: a pattern, a zone, milliseconds, and the texts of SimpleDateFormat and DateTimeFormatter.
 // `java Cases.java parse` prints parse.jsonl: a pattern, a text, and the milliseconds that these two read in UTC. Null is a refusal.
-// `java Cases.java names` prints crates/java/src/time/zone_names.txt.
+// `java Cases.java names` prints crates/formats/java/src/time/zone_names.txt.
 import java.text.SimpleDateFormat;
 import java.time.*;
 import java.time.format.*;

@@ -1,7 +1,7 @@
 // Prints cases.jsonl, against which every user of Java's regular expressions is held. Run it with Java 17: `java Cases.java`.
 //
 // A line has an expression, a text, whether all of the text matches, a replacement that shows every group, and the results of
-// replaceFirst and replaceAll. `java Cases.java blocks` prints crates/wire/src/common/java/regex/blocks.txt.
+// replaceFirst and replaceAll. `java Cases.java blocks` prints crates/base/wire/src/common/java/regex/blocks.txt.
 import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;

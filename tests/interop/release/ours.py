@@ -26,12 +26,12 @@ def typed(kind: str, default: str | None) -> str:
 
 
 def protocol() -> Facts:
-    for code, name in re.findall(r'^ +\w+ (-?\d+) "(\w+)"', source("wire/src/protocol/error_code.rs"), re.MULTILINE):
+    for code, name in re.findall(r'^ +\w+ (-?\d+) "(\w+)"', source("base/wire/src/protocol/error_code.rs"), re.MULTILINE):
         yield f"error {code}", name
-    for number, name in re.findall(r'Record (\d+) "(\w+)"', source("log/src/metadata/record.rs")):
+    for number, name in re.findall(r'Record (\d+) "(\w+)"', source("server/log/src/metadata/record.rs")):
         yield f"record metadata {number}", name
     message = ""
-    for line in source("wire/src/protocol/definitions/*.def").splitlines():
+    for line in source("base/wire/src/protocol/definitions/*.def").splitlines():
         if head := re.match(r"[a-z-]+ (\w+)(?: key=(\d+))? versions=(\d+)(?:-(\d+))?", line):
             message = head[1].removesuffix("Data")
             yield f"message {message}", f"key {head[2] or -1}, {head[3]}-{head[4] or head[3]}"
@@ -42,7 +42,7 @@ def protocol() -> Facts:
 def node_configs() -> Facts:
     row = r'(?:define|no_default|required)\("([\w.]+)", (\w+), (?:"([^"]*)")?(.*)'
     for owner in ("broker", "topic", "group", "client_metrics"):
-        for found in re.finditer(row, source(f"log/src/metadata/config/{owner}.rs")):
+        for found in re.finditer(row, source(f"server/log/src/metadata/config/{owner}.rs")):
             yield f"config {owner} {found[1]}", typed(found[2], found[3])
             if re.search(r"\.(cluster_wide|per_broker)\(", found[4]):
                 yield f"dynamic {found[1]}", "exists"
@@ -61,9 +61,9 @@ def worker_configs(names: Iterable[str]) -> Facts:
     for key, value in client_configs():
         if key.startswith("config admin "):
             yield key.replace("admin", "worker", 1), value
-    keys, without_effect = source("connect/src/config/worker_keys.rs").split("const WITHOUT_EFFECT")
+    keys, without_effect = source("connect/core/src/config/worker_keys.rs").split("const IGNORED_KEYS")
     beginnings = tuple(re.findall(r'\("([\w.]+)",', without_effect))
-    of_rest = source("connect/src/rest/config.rs").split("fn is_rest_key")[0]
+    of_rest = source("connect/server/src/rest/config.rs").split("fn is_rest_key")[0]
     for name in names:
         if name.startswith(beginnings) or f'"{name}"' in of_rest:
             yield f"config worker {name}", UNTYPED
@@ -89,7 +89,7 @@ def start_node(suite: Suite) -> Broker:
 
 
 def apis(node: Broker) -> Facts:
-    requests = re.findall(r"request (\w+)Request key=(\d+)", source("wire/src/protocol/definitions/*.def"))
+    requests = re.findall(r"request (\w+)Request key=(\d+)", source("base/wire/src/protocol/definitions/*.def"))
     names = {int(key): name for name, key in requests}
     # A broker announces the telemetry APIs only while a subscription exists.
     ottla, server = node.suite.tool("ottla"), ("--bootstrap-server", node.bootstrap)
