@@ -341,7 +341,10 @@ impl GroupShard {
         step.effects
     }
 
-    /// Cancels all timers of a consumer, share or streams group member.
+    /// Cancels all timers of a member whose group was converted to a classic group.
+    ///
+    /// Removing a member must not cancel them: if that write fails, only its session timeout
+    /// releases its partitions.
     fn cancel_member_timers(&mut self, group_id: &str, member_id: &str) {
         let ids = || (group_id.to_owned(), member_id.to_owned());
         let (group_id, member_id) = ids();

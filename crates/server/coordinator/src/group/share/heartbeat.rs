@@ -262,7 +262,6 @@ impl GroupShard {
             // Timestamp 0 lets the next member to join skip the assignment interval.
             effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
         }
-        self.cancel_member_timers(group_id, member_id);
         effects
     }
 

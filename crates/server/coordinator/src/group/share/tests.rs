@@ -72,6 +72,14 @@ impl Fixture {
         effects.records
     }
 
+    /// Advances the clock, and runs the timers that have expired.
+    fn advance(&mut self, ms: i64) {
+        self.now_ms += ms;
+        while let Some(effects) = self.shard.poll(self.now()) {
+            self.apply(effects);
+        }
+    }
+
     fn send_heartbeat(
         &mut self,
         member: &str,
@@ -217,12 +225,22 @@ fn a_member_leaves_or_is_fenced_when_it_is_silent() {
     let (response, _) = it.send_heartbeat("a", -1, None);
     assert_eq!((response.error_code, response.member_epoch), (0, -1));
     assert_eq!(it.group().members().count(), 1);
-    it.now_ms += 60_000;
-    let effects = it.shard.poll(it.now()).expect("the session of b");
-    it.apply(effects);
+    it.advance(60_000);
     assert_eq!(it.group().state_name(), "Empty");
     let effects = it.shard.expire_offsets(it.now());
     assert!(effects.records.is_empty(), "a share group stays until it is deleted");
+}
+
+#[test]
+fn a_member_whose_leave_cannot_be_written_still_expires() {
+    let mut it = Fixture::new();
+    it.settle("a", &["t"]);
+    let client = ClientContext { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: 1 };
+    let leave = ShareGroupHeartbeatRequest { group_id: "g".to_owned(), member_id: "a".to_owned(), member_epoch: -1, ..Default::default() };
+    let (_, unwritten) = it.shard.share_group_heartbeat(it.now(), &client, leave);
+    assert!(!unwritten.records.is_empty());
+    it.advance(60_000);
+    assert_eq!(it.group().state_name(), "Empty");
 }
 
 #[test]

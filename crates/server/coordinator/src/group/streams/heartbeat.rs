@@ -485,7 +485,6 @@ impl GroupShard {
             // Timestamp 0 lets the next member to join skip the assignment interval.
             records.push(records::target_assignment_metadata(group_id, group.group_epoch + 1, 0));
         }
-        self.cancel_member_timers(group_id, member_id);
         records
     }
 

@@ -249,6 +249,17 @@ fn members_are_removed_on_session_timeout_or_leave() {
 }
 
 #[test]
+fn a_member_whose_leave_cannot_be_written_still_expires() {
+    let (mut h, mut a) = (harness(0), Client::new("a", "p"));
+    heartbeat_once(&mut h, &mut a);
+    let leave = StreamsGroupHeartbeatRequest { member_epoch: -1, topology: None, process_id: None, ..a.request() };
+    let (_, unwritten) = h.shard.streams_group_heartbeat(h.now, &h.client(), leave);
+    assert!(!unwritten.records.is_empty());
+    h.advance(SESSION_TIMEOUT_MS);
+    assert_eq!(group(&h.shard).state(), StreamsGroupState::Empty);
+}
+
+#[test]
 fn wrong_member_epochs_are_fenced() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
