@@ -225,4 +225,19 @@ impl World<'_> {
         let kind = if is_unclean { "unclean" } else { "preferred" };
         self.ask("leader-election", &format!("--election-type {kind} --all-topic-partitions"))
     }
+
+    /// Elects leaders for the partitions that were offline when their `min.insync.replicas` changed.
+    /// As in Kafka, that change clears the eligible replicas and the last known leader.
+    pub(crate) fn elect_after_min_isr_change(&mut self) -> Result<()> {
+        let image = self.checker.image();
+        for topic in self.min_isr_changes.clone().iter().filter_map(|name| image.topics.topic(name)) {
+            for (index, partition) in &topic.partitions {
+                if partition.isr.is_empty() && partition.elr.is_empty() && partition.last_known_elr.is_empty() {
+                    self.checker.elects_uncleanly = true;
+                    self.ask("leader-election", &format!("--election-type unclean --topic {} --partition {index}", topic.name))?;
+                }
+            }
+        }
+        Ok(())
+    }
 }

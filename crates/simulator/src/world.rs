@@ -56,6 +56,8 @@ pub(crate) struct World<'a> {
     pub(crate) tools: BTreeMap<ProcessId, (Option<ProcessExit>, String)>,
     /// The config that a node has suggested for reclaiming ownership of the bucket.
     pub(crate) takeover: Option<String>,
+    /// The topics whose `min.insync.replicas` has changed since the cluster last converged.
+    pub(crate) min_isr_changes: BTreeSet<String>,
     pub(crate) programs: &'a Programs,
     pub(crate) root: PathBuf,
     /// All that `--tell` would print, which is saved if the run fails.
@@ -100,6 +102,7 @@ impl<'a> World<'a> {
             triggers,
             tools,
             takeover: None,
+            min_isr_changes: BTreeSet::new(),
             programs,
             root,
             output,
