@@ -185,8 +185,16 @@ fn check_partitions(facts: &Snapshot) -> Check {
         items.add(format_args!("{}-{}", topic.name, partition.partition_index));
         brokers.extend(partition.replica_nodes.iter().copied().filter(is_missing));
     }
+    let are_brokers_back = !missing[0].is_empty() && missing[0].iter().all(|id| facts.is_responding(*id));
     let [of_offline, of_below, of_under] = missing.map(|ids| format_brokers(&ids));
-    let advice = format!("nobody can read or write them; bring back {of_offline}");
+    let advice = if are_brokers_back {
+        format!(
+            "nobody can read or write them; check the disks of {of_offline}. If those are healthy, no replica is eligible, \
+             and only an unclean election helps, which can lose records: see 'ottla leader-election --help'"
+        )
+    } else {
+        format!("nobody can read or write them; bring back {of_offline}")
+    };
     check.list(Status::Problem, "offline", offline, "offline", &advice);
     let advice = format!("writes with acks=all fail until replicas on {of_below} catch up");
     check.list(Status::Problem, "underMinIsr", below, "below min.insync.replicas", &advice);

@@ -126,6 +126,19 @@ fn a_partition_counts_once_under_its_worst_state() {
 }
 
 #[test]
+fn an_offline_partition_asks_for_brokers_only_if_one_is_down() {
+    let mut facts = healthy_snapshot();
+    facts.topics = vec![topic("t", &[(&[3], &[])])];
+    let advice = |facts: &Snapshot| {
+        let mut findings = checks::check_cluster(facts).checks.into_iter().flat_map(|check| check.findings);
+        findings.find(|finding| finding.kind == "offline").expect("a finding").advice
+    };
+    assert!(advice(&facts).contains("unclean election"));
+    facts.brokers.insert(3, unreachable_broker());
+    assert_eq!(advice(&facts), "nobody can read or write them; bring back broker 3");
+}
+
+#[test]
 fn a_replica_that_a_move_adds_is_not_missing() {
     let mut facts = healthy_snapshot();
     facts.topics = vec![topic("t", &[(ALL_NODES, &[1, 2]), (ALL_NODES, &[1, 3])])];
