@@ -130,7 +130,8 @@ pub(crate) async fn run_lifecycle_action(
     names: &[String],
 ) -> anyhow::Result<Exit> {
     options.conflict("task", &["only-failed"])?;
-    let (restart, restarting) = match (options.parsed::<u32>("task")?, options.has("only-failed")) {
+    let task = options.parsed::<u32>("task")?;
+    let (restart, restarting) = match (task, options.has("only-failed")) {
         (Some(task), _) => (format!("/tasks/{task}/restart"), format!("Restarting task {task} of")),
         (None, true) => ("/restart?includeTasks=true&onlyFailed=true".to_owned(), "Restarting the failed parts of".to_owned()),
         (None, false) => ("/restart?includeTasks=true&onlyFailed=false".to_owned(), "Restarting".to_owned()),
@@ -154,7 +155,10 @@ pub(crate) async fn run_lifecycle_action(
     for name in names {
         client.ask(method.clone(), &connector_path(name, below), None).await?;
         print_message(session, &format!("{verb} connector {name}."))?;
-        results.push(json!({"name": name, "action": action}));
+        results.push(match task {
+            Some(task) => json!({"name": name, "action": action, "task": task}),
+            None => json!({"name": name, "action": action}),
+        });
     }
     print_results(session, &results)
 }
