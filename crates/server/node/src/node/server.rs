@@ -33,13 +33,14 @@ use ottla_log::metadata::image::{MetadataImage, ScramImage};
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::log_dirs::LogDirs;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
-use ottla_security::internal::UserStore;
+use ottla_security::internal::{INITIAL_USERS_FILE, UserStore};
 use ottla_server_common::request_context::ListenerKind;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_tiering::incarnation_at;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::user_store::is_marker;
 
 use super::startup_topics::StartupTopics;
 use super::{bootstrap_check, directories, full_disks, housekeeping, pauses, troubled_disks};
@@ -210,6 +211,13 @@ impl Server {
         server.node.authentication.advise(&config, &server.node.image());
         if let Some(store) = &user_store {
             server.outdated_logins = server.node.authentication.report_generated_passwords(store, server.node.image());
+        } else if config.originals().contains_key(INITIAL_USERS_FILE)
+            && server.node.image().scram.credentials.keys().any(|(_, name)| is_marker(name))
+        {
+            warn!(
+                "{INITIAL_USERS_FILE} is now empty, so generated passwords that were changed or removed work again, \
+                 and --revoke leaves their SCRAM logins; set it again, or revoke those users and delete their SCRAM credentials"
+            );
         }
         Ok(Ok(server))
     }

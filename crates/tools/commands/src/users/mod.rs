@@ -119,7 +119,7 @@ async fn alter(session: &mut Session, admin: &Admin, user: &str, alterations: Ve
         }
     }
     if !has_single_store && !session.quiet() {
-        session.warn("this applies only to SCRAM logins, because the cluster does not run with --secure");
+        session.warn("this applies only to SCRAM logins, because the cluster does not use the single user store of --secure");
     }
     Ok(())
 }
