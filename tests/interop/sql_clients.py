@@ -43,21 +43,25 @@ def default_ports(suite: Suite) -> None:
             echo '{"n": 1, "m": 2}' | "$0" produce $topic >&2
         done
         "$0" sql "CREATE STREAM known (n INT) WITH (KAFKA_TOPIC='known', FORMAT='JSON')" >&2
-        for query; do "$0" sql --output json "$query" 2>"$HOME/errors" || head -n 1 "$HOME/errors"; done
+        for query; do "$0" sql --output json "$query" 2>"$HOME/errors" || head -n 2 "$HOME/errors"; done
         "$0" sql http://localhost:8088 'SELECT * FROM `web-orders`' 2>&1 | head -n 1"""
     cases = [
         ("SELECT * FROM web-orders", '{"N":1,"M":2}'),
         ("DEFINE x = 'm'; SELECT SUM(${x}) s FROM web-orders", '{"S":2}'),
         ("SELECT * FROM known", '{"N":1}'),
         ("SELECT * FROM known a JOIN `web-orders` b ON a.n = b.n", '{"A_N":1,"B_N":1,"B_M":2}'),
-        ("SELECT * FROM nothing", "NOTHING does not exist."),
+        (
+            "SELECT * FROM nothing",
+            "ottla sql: the server has no such stream or table, so the answer is from the topic\n"
+            "There is no topic nothing. SHOW TOPICS; lists them.",
+        ),
     ]
     home = Path(suite.folder("sql-default-ports"))
     home.mkdir()
     words = [*apart, "sh", "-c", script, suite.tool("ottla"), *(query for query, _ in cases)]
     said = sh(*words, env={"HOME": str(home), "PATH": os.environ["PATH"]})
     lines = [line.split(" Declare it")[0] for line in said.splitlines()]
-    assert lines == [*(line for _, line in cases), "web-orders does not exist."], said
+    assert lines == [*(line for _, text in cases for line in text.splitlines()), "web-orders does not exist."], said
 
 
 def sql_clients(suite: Suite) -> None:
