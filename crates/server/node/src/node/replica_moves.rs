@@ -26,7 +26,7 @@ const SMALLEST_STEP_BYTES: usize = 64 << 10;
 const LIMIT_CONFIG: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// When the copy lags by at most this many records, the rest is copied while appends wait.
 const MAX_FINAL_COPY_RECORDS: i64 = 1000;
-/// The maximum number of copy steps after the controller's response before appends are blocked.
+/// The maximum number of copy steps in [`catch_up`], which steady appends could prolong forever.
 const CATCH_UP_STEPS: usize = 64;
 /// The pause after a step that could neither copy nor finish.
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
@@ -111,8 +111,12 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
         // There is no image yet, or the partition was deleted, which ends the move.
         return Ok(false);
     };
-    let announced = run_blocking(broker, topic_partition, |broker, it| broker.replicas.log_dirs().prepare_future_promotion(it)).await?;
-    let Some(directory) = announced else { return Ok(false) };
+    let announced = run_blocking(broker, topic_partition, |broker, topic_partition| {
+        // Requests wait during the swap, so this fsync must leave it as little as possible to sync.
+        catch_up(broker, topic_partition)?;
+        broker.replicas.log_dirs().prepare_future_promotion(topic_partition)
+    });
+    let Some(directory) = announced.await? else { return Ok(false) };
     let mut shutdown = broker.shutdown_signal();
     tokio::select! {
         biased;
@@ -122,11 +126,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
     run_blocking(broker, topic_partition, move |broker, topic_partition| {
         let log_dirs = broker.replicas.log_dirs();
         // Copy the records that arrived during the fsync before blocking appends.
-        for _ in 0..CATCH_UP_STEPS {
-            if log_dirs.copy_to_future(topic_partition, STEP_BYTES)? == 0 {
-                break;
-            }
-        }
+        catch_up(broker, topic_partition)?;
         let is_moved = partition.replace_log(|| {
             // The move may have been cancelled meanwhile, and another one begun.
             if log_dirs.announced_directory_of(topic_partition) != Some(directory) {
@@ -141,6 +141,16 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
         Ok(is_moved)
     })
     .await
+}
+
+/// Copies the remaining records while appends continue.
+fn catch_up(broker: &Broker, topic_partition: &TopicPartition) -> Result<(), MoveError> {
+    for _ in 0..CATCH_UP_STEPS {
+        if broker.replicas.log_dirs().copy_to_future(topic_partition, STEP_BYTES)? == 0 {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Reports a replica's `(topic, partition, directory)` assignment to the controller.
