@@ -122,7 +122,7 @@ fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
     Some(match (program, name) {
         ("certificates", "user" | "revoke") => Kind::CertifiedUsers,
         ("certificates", "host") | ("topics", "partitions") | ("schemas", "id") | ("server-stop", "node-id") => Kind::Free,
-        ("schema-registry" | "connect" | "mirror-maker", "override") | ("connect", "url" | "user") => Kind::Free,
+        ("schema-registry" | "connect" | "mirror-maker", "override") | ("connect", "url" | "user" | "task") => Kind::Free,
         ("connect-mirror-maker" | "mirror-maker", "clusters") => Kind::Free,
         ("ui", "connect" | "connect-user" | "sql" | "sql-user" | "origin") => Kind::Free,
         ("connect", "connect-action") => Kind::ConnectActions,
