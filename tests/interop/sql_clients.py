@@ -45,16 +45,13 @@ def default_ports(suite: Suite) -> None:
         "$0" sql "CREATE STREAM known (n INT) WITH (KAFKA_TOPIC='known', FORMAT='JSON')" >&2
         for query; do "$0" sql --output json "$query" 2>"$HOME/errors" || head -n 2 "$HOME/errors"; done
         "$0" sql http://localhost:8088 'SELECT * FROM `web-orders`' 2>&1 | head -n 1"""
+    notice = "ottla sql: the server has no such stream or table, so the answer is from the topic"
     cases = [
         ("SELECT * FROM web-orders", '{"N":1,"M":2}'),
         ("DEFINE x = 'm'; SELECT SUM(${x}) s FROM web-orders", '{"S":2}'),
         ("SELECT * FROM known", '{"N":1}'),
         ("SELECT * FROM known a JOIN `web-orders` b ON a.n = b.n", '{"A_N":1,"B_N":1,"B_M":2}'),
-        (
-            "SELECT * FROM nothing",
-            "ottla sql: the server has no such stream or table, so the answer is from the topic\n"
-            "There is no topic nothing. SHOW TOPICS; lists them.",
-        ),
+        ("SELECT * FROM nothing", f"{notice}\nThere is no topic nothing. SHOW TOPICS; lists them."),
     ]
     home = Path(suite.folder("sql-default-ports"))
     home.mkdir()
