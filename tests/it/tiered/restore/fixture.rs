@@ -80,6 +80,7 @@ pub(super) fn restore_and_start(tiered: &mut TieredCluster, ids: &[usize]) -> Va
     reports[0].clone()
 }
 
+/// Reads every file below `dir`. Stop its brokers first, because a backup deletes older objects.
 pub(super) fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files(dir).into_iter().map(|path| (path.clone(), std::fs::read(path).expect("read"))).collect()
 }

@@ -93,10 +93,10 @@ fn a_restored_broker_without_the_keys_uploads_nothing() {
     std::fs::write(tiered.properties(1), with_keys).expect("written");
     tiered.start_node(1);
     tiered.await_remote_segments("new", &[0, 10]);
+    tiered.take(1).terminate();
     assert!(!any_file_contains(&tiered.store(), &value(7)));
 
     // The keys are still required after another start has claimed the bucket.
-    tiered.take(1).terminate();
     std::fs::write(tiered.properties(1), without_keys).expect("written");
     tiered.start_node(1);
     wait_until("the refusal", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("from an encrypted bucket"));
