@@ -99,6 +99,16 @@ def remember_starts() -> None:
     ConsumerEventHandler.handle_startup_complete = handle_and_remember
 
 
+def delay_followers() -> None:
+    """Makes followers fetch only every three seconds, for a test that must observe replica lag.
+
+    A follower that keeps up is behind for milliseconds, so a lag report would show it only by chance.
+    """
+    properties = KafkaService.prop_file
+    delay = "\nreplica.fetch.min.bytes=1048576\nreplica.fetch.wait.max.ms=3000\n"
+    KafkaService.prop_file = lambda kafka, node: properties(kafka, node) + delay
+
+
 def consumer_log(node: Any) -> str:
     """Returns what the console consumer of a node has logged so far."""
     file = node.account.host.path(ConsoleConsumer.LOG_FILE)

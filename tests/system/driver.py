@@ -74,6 +74,8 @@ def run(variant: Variant, order: Order) -> None:
     type(context).results_dir = staticmethod(lambda *_: os.getcwd())
     context.test_index = 1
     test = context.cls(context)
+    if type(test).__name__ == "ReplicaVerificationToolTest":
+        adapt.delay_followers()
     if not order.full_load:
         load.lighten(test)
     test.setup()

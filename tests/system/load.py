@@ -37,9 +37,7 @@ def scale_waits(patience: float) -> None:
 
 def lighten(test: Any) -> None:
     """Gives a test fewer records in fewer requests. It still checks each record."""
-    # This test must catch a follower behind its leader, which takes a steady stream of requests.
-    if type(test).__name__ != "ReplicaVerificationToolTest":
-        slow_down_producers()
+    slow_down_producers()
     if type(test).__name__ == "ThrottlingTest":
         # The move takes as long as before.
         test.num_records //= 4
