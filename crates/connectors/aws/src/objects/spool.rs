@@ -12,6 +12,10 @@ use std::sync::Arc;
 
 use super::store::Content;
 
+/// The most bytes in one buffer, unless a single record is larger. A buffer for a whole object would
+/// exceed the task's memory limit whenever it doubles, and the allocator could not reuse it.
+const CHUNK_BYTES: usize = 64 << 10;
+
 #[derive(Default)]
 pub(super) struct Spool {
     objects: BTreeMap<String, Object>,
@@ -25,7 +29,8 @@ struct Object {
     first_offset: i64,
     /// The parts of the file that come before `tail`.
     spilled: VecDeque<Range<u64>>,
-    tail: Vec<u8>,
+    /// The chunks in memory, of which none is empty.
+    tail: Vec<Vec<u8>>,
 }
 
 impl Spool {
@@ -44,9 +49,13 @@ impl Spool {
     /// Adds a record, and returns by how much that has increased [`Spool::memory_bytes`].
     pub(super) fn append(&mut self, folder: String, offset: i64, bytes: &[u8]) -> usize {
         let object = self.objects.entry(folder).or_insert_with(|| Object { first_offset: offset, ..Object::default() });
-        let before = object.tail.capacity();
-        object.tail.extend_from_slice(bytes);
-        let grown = object.tail.capacity() - before;
+        let mut chunk = object.tail.pop_if(|chunk| chunk.len() + bytes.len() <= CHUNK_BYTES).unwrap_or_default();
+        let before = chunk.capacity();
+        chunk.extend_from_slice(bytes);
+        let grown = chunk.capacity() - before;
+        if !chunk.is_empty() {
+            object.tail.push(chunk);
+        }
         self.memory_bytes += grown;
         grown
     }
@@ -58,9 +67,11 @@ impl Spool {
             None => self.file.insert(Arc::new(tempfile::tempfile_in(directory)?)),
         };
         for object in self.objects.values_mut().filter(|object| !object.tail.is_empty()) {
-            let (tail, start) = (std::mem::take(&mut object.tail), self.file_bytes);
-            file.as_ref().write_all(&tail)?;
-            self.file_bytes += tail.len() as u64;
+            let start = self.file_bytes;
+            for chunk in std::mem::take(&mut object.tail) {
+                file.as_ref().write_all(&chunk)?;
+                self.file_bytes += chunk.len() as u64;
+            }
             object.spilled.push_back(start..self.file_bytes);
         }
         self.memory_bytes = 0;
@@ -70,12 +81,29 @@ impl Spool {
     /// Returns the folder, the first offset and the content of each object.
     pub(super) fn into_objects(self) -> Vec<(String, i64, Content)> {
         let content = |object: Object| -> Content {
+            let tail = ChunkReader { chunks: object.tail.into_iter().map(Cursor::new).collect() };
             match &self.file {
-                Some(file) => Box::new(SpillReader { file: Arc::clone(file), ranges: object.spilled }.chain(Cursor::new(object.tail))),
-                None => Box::new(Cursor::new(object.tail)),
+                Some(file) => Box::new(SpillReader { file: Arc::clone(file), ranges: object.spilled }.chain(tail)),
+                None => Box::new(tail),
             }
         };
         self.objects.into_iter().map(|(folder, object)| (folder, object.first_offset, content(object))).collect()
+    }
+}
+
+/// Reads chunks in order, and frees each one at its end.
+struct ChunkReader {
+    chunks: VecDeque<Cursor<Vec<u8>>>,
+}
+
+impl Read for ChunkReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Some(chunk) = self.chunks.front_mut() else { return Ok(0) };
+        let length = chunk.read(buffer)?;
+        if chunk.position() == chunk.get_ref().len() as u64 {
+            self.chunks.pop_front();
+        }
+        Ok(length)
     }
 }
 
@@ -102,6 +130,23 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_large_object_grows_in_small_steps_and_keeps_its_content() {
+        let (mut spool, mut expected) = (Spool::default(), Vec::new());
+        for (offset, size) in (0..200_u8).zip([100, 0, 30_000, CHUNK_BYTES, 100_000, 0].into_iter().cycle()) {
+            let record = vec![offset; size];
+            let grown = spool.append("a".to_owned(), offset.into(), &record);
+            assert!(grown <= size.max(CHUNK_BYTES), "a record of {size} bytes has allocated {grown}");
+            expected.extend(record);
+            if offset == 100 {
+                spool.spill(&std::env::temp_dir()).unwrap();
+            }
+        }
+        let mut found = Vec::new();
+        spool.into_objects()[0].2.read_to_end(&mut found).unwrap();
+        assert!(found == expected);
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
