@@ -74,6 +74,35 @@ pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::R
     }
 }
 
+/// Free ports on which child processes will listen.
+///
+/// On Linux, the ports stay bound with `SO_REUSEADDR` until this is dropped. A child can still listen
+/// on them, but the kernel does not assign them to any other socket. Other systems do not allow the
+/// child's bind, so there the ports are released at once.
+pub(crate) struct ChildPorts {
+    pub(crate) ports: Vec<u16>,
+    _sockets: Vec<ReservedSocket>,
+}
+
+impl ChildPorts {
+    /// Picks `count` distinct ports that are free on every address of `host`.
+    pub(crate) async fn reserve(host: &str, count: u16) -> io::Result<ChildPorts> {
+        let options = SocketOptions { backlog: 1, send_buffer_bytes: None, receive_buffer_bytes: None };
+        let (mut ports, mut sockets) = (Vec::new(), Vec::new());
+        for _ in 0..count {
+            let opened = open(host, 0, options).await?;
+            ports.push(opened[0].local_addr()?.port());
+            sockets.extend(opened);
+        }
+        if cfg!(target_os = "linux") {
+            sockets.iter().try_for_each(|reserved| reserved.socket.set_reuseaddr(true))?;
+        } else {
+            sockets.clear();
+        }
+        Ok(ChildPorts { ports, _sockets: sockets })
+    }
+}
+
 async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if is_wildcard(host) {
         return Ok(vec![SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))]);
@@ -223,6 +252,19 @@ mod tests {
         }
         let silent = reserve(address("127.0.0.1:0"), OPTIONS).expect("a port");
         assert!(!accepts_connections(silent.local_addr().expect("its address")));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_childs_port_stays_bound_and_only_one_node_can_listen_on_it() {
+        let reserved = ChildPorts::reserve("localhost", 2).await.expect("free ports");
+        assert_eq!(reserved.ports.len(), 2);
+        for &port in &reserved.ports {
+            let address = SocketAddr::from(([127, 0, 0, 1], port));
+            assert_eq!(bind(address, OPTIONS, false).expect_err("reserved").kind(), ErrorKind::AddrInUse);
+            let _node = bind(address, OPTIONS, true).and_then(|socket| socket.listen(1)).expect("listens");
+            assert_eq!(open("localhost", port, OPTIONS).await.expect_err("taken").kind(), ErrorKind::AddrInUse);
+        }
     }
 
     #[test]

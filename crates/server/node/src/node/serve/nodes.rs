@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -31,6 +30,7 @@ use super::command_line::{MAX_NODES, Options};
 use super::secure::{SecureSetup, node_security};
 use super::services::{Host, RunningServices, has_registry};
 use super::{own_registry, remote, stays_secure};
+use crate::net::ports::ChildPorts;
 use crate::node::missing_disk;
 use crate::service_states;
 
@@ -83,7 +83,15 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         bail!("the cluster in {} runs already", dir.display());
     }
     let (host, first_port) = options.cluster_address()?;
-    let ports = if first_port == 0 { free_ports(&host, count * 2)? } else { (first_port..).take(usize::from(count) * 2).collect() };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    // Held until the cluster stops, so that a node that is restarted by hand still has its ports.
+    let reserved;
+    let ports = if first_port == 0 {
+        reserved = runtime.block_on(ChildPorts::reserve(&host, count * 2)).with_context(|| format!("cannot listen on {host}"))?;
+        reserved.ports.clone()
+    } else {
+        (first_port..).take(usize::from(count) * 2).collect()
+    };
     let (client_ports, controller_ports) = ports.split_at(usize::from(count));
     let nodes: Vec<PlannedNode> = (1..=count)
         .zip(client_ports.iter().zip(controller_ports))
@@ -109,7 +117,6 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         let text: String = lines.chain(security.clone()).collect();
         std::fs::write(node.properties_file(), text).with_context(|| format!("cannot write {}", node.properties_file().display()))?;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     runtime.block_on(supervise(options, &nodes, &dir, secured.as_ref()))
 }
 
@@ -337,11 +344,4 @@ fn node_properties(node: &PlannedNode, nodes: &[PlannedNode], listener: &str, ho
         ("share.coordinator.state.topic.min.isr", in_sync.to_owned()),
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ]
-}
-
-/// Returns `count` free ports. They are bound simultaneously, which makes them distinct.
-fn free_ports(host: &str, count: u16) -> anyhow::Result<Vec<u16>> {
-    let open = || TcpListener::bind((host, 0)).with_context(|| format!("cannot listen on {host}"));
-    let listeners: Vec<TcpListener> = (0..count).map(|_| open()).collect::<Result<_, _>>()?;
-    listeners.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }
