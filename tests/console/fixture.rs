@@ -51,7 +51,7 @@ impl Process {
 
     /// Waits for the line that begins with `name`, and returns the address in it.
     pub(crate) fn address(&self, name: &str) -> String {
-        eventually(format!("{name} is ready"), || {
+        eventually(ReadyLine { name, process: self }, || {
             let out = self.read("out");
             let line =
                 out.split_inclusive('\n').find(|line| line.starts_with(name) && line.contains(" ready on ") && line.ends_with('\n'))?;
@@ -71,6 +71,19 @@ impl Process {
     /// open.
     pub(crate) fn transaction(&self, id: &str, topic: &str, value: &str, commits: Option<bool>) {
         block_on(test_support::records::write_transaction(&self.broker(), id, topic, value, commits));
+    }
+}
+
+/// Describes a missing ready line with the first problems in the log, which usually include the cause.
+struct ReadyLine<'a> {
+    name: &'a str,
+    process: &'a Process,
+}
+
+impl std::fmt::Display for ReadyLine<'_> {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "'{} ready on'; the log says:", self.name)?;
+        self.process.read("log").lines().filter(|line| !line.contains(" INFO ")).take(5).try_for_each(|line| write!(out, "\n{line}"))
     }
 }
 
