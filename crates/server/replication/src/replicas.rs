@@ -20,10 +20,12 @@ mod tiers;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use foldhash::fast::FixedState;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use tracing::{debug, error, info, warn};
 
@@ -69,7 +71,7 @@ pub struct Replicas {
     /// The configs of a topic without overrides, as of the last image.
     log_defaults: Mutex<Arc<LogConfig>>,
     record_limits: RecordLimits,
-    topics: RwLock<HashMap<String, HostedTopic>>,
+    topics: RwLock<HashMap<String, HostedTopic, FixedState>>,
     /// The last image that was applied to the partitions.
     image: RwLock<Arc<MetadataImage>>,
     /// Whether an image containing this process's broker registration has been applied.
@@ -90,7 +92,13 @@ pub struct Replicas {
 
 struct HostedTopic {
     id: Uuid,
-    partitions: HashMap<i32, Arc<Partition>>,
+    partitions: HashMap<i32, Arc<Partition>, FixedState>,
+}
+
+/// Returns a map with a faster hash than the default, because requests look up each of their partitions.
+/// The seed comes from the standard library, because foldhash's own is derived only from addresses.
+fn lookup_map<K, V>() -> HashMap<K, V, FixedState> {
+    HashMap::with_hasher(FixedState::with_seed(RandomState::new().hash_one(0)))
 }
 
 impl Replicas {
@@ -108,7 +116,7 @@ impl Replicas {
             log_configs,
             log_defaults: Mutex::default(),
             record_limits: Box::new(|_, _| None),
-            topics: RwLock::default(),
+            topics: RwLock::new(lookup_map()),
             image: RwLock::default(),
             loaded: AtomicBool::new(false),
             changing: Mutex::default(),
@@ -402,7 +410,7 @@ impl Replicas {
             // Check that the topic still exists: newer images may have been applied during a disk
             // stall.
             self.host.image().topics.topic_by_id(topic.id)?;
-            let new = || HostedTopic { id: topic.id, partitions: HashMap::new() };
+            let new = || HostedTopic { id: topic.id, partitions: lookup_map() };
             let hosted = topics.entry(topic.name.clone()).or_insert_with(new);
             let replaced = (hosted.id != topic.id).then(|| std::mem::replace(hosted, new()));
             let Entry::Vacant(place) = hosted.partitions.entry(index) else { return None };
