@@ -20,7 +20,7 @@ use tokio::process::{Child, ChildStdout};
 use tokio::sync::mpsc;
 
 use super::session;
-use crate::client::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
+use crate::client::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, Gate, metadata, metadata_for};
 
 /// Returns two records with all fields set, and these timestamps.
 fn batch_with_all_fields(first: i64, second: i64) -> Bytes {
@@ -374,11 +374,17 @@ async fn leaderless_broker() -> FakeBroker {
             partitions: asked.partitions.iter().map(partition).collect(),
             ..Default::default()
         };
-        // No new records: simulate a long poll.
-        match request.topics.iter().flat_map(|topic| &topic.partitions).any(|asked| asked.fetch_offset == 0) {
-            true => Action::Answer(FetchResponse { responses: request.topics.iter().map(topic).collect(), ..Default::default() }),
-            false => Action::Silence,
+        if request.topics.iter().flat_map(|topic| &topic.partitions).any(|asked| asked.fetch_offset == 0) {
+            return Action::Answer(FetchResponse { responses: request.topics.iter().map(topic).collect(), ..Default::default() });
         }
+        // The long poll must end: the consumer may fetch at the end offset before the tool seeks.
+        let gate = Gate::new();
+        let response = Action::AnswerAfter(gate.clone(), FetchResponse::default());
+        tokio::spawn(async move {
+            tokio::time::sleep(std::time::Duration::from_millis(request.max_wait_ms.unsigned_abs().into())).await;
+            gate.open();
+        });
+        response
     };
     bound.on::<FetchRequest>(fetch).start()
 }
