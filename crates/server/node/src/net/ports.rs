@@ -77,7 +77,7 @@ pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::R
 /// Free ports on which child processes will listen.
 ///
 /// On Linux, the ports stay bound with `SO_REUSEADDR` until this is dropped. A child can still listen
-/// on them, but the kernel does not assign them to any other socket. Other systems do not allow the
+/// on them, but the kernel does not pick them as ephemeral ports. Other systems do not allow the
 /// child's bind, so there the ports are released at once.
 pub(crate) struct ChildPorts {
     pub(crate) ports: Vec<u16>,
@@ -85,12 +85,12 @@ pub(crate) struct ChildPorts {
 }
 
 impl ChildPorts {
-    /// Picks `count` distinct ports that are free on every address of `host`.
+    /// Picks `count` distinct ports that are free on every address of `host`, which may be in brackets.
     pub(crate) async fn reserve(host: &str, count: u16) -> io::Result<ChildPorts> {
         let options = SocketOptions { backlog: 1, send_buffer_bytes: None, receive_buffer_bytes: None };
         let (mut ports, mut sockets) = (Vec::new(), Vec::new());
         for _ in 0..count {
-            let opened = open(host, 0, options).await?;
+            let opened = open(host.trim_matches(['[', ']']), 0, options).await?;
             ports.push(opened[0].local_addr()?.port());
             sockets.extend(opened);
         }
@@ -265,6 +265,12 @@ mod tests {
             let _node = bind(address, OPTIONS, true).and_then(|socket| socket.listen(1)).expect("listens");
             assert_eq!(open("localhost", port, OPTIONS).await.expect_err("taken").kind(), ErrorKind::AddrInUse);
         }
+    }
+
+    #[tokio::test]
+    async fn a_childs_host_may_be_in_brackets() {
+        // The wildcard address works on machines without IPv6 too.
+        assert_eq!(ChildPorts::reserve("[::]", 1).await.expect("a free port").ports.len(), 1);
     }
 
     #[test]
