@@ -184,6 +184,24 @@ fn describe(connection: &mut Connection) -> Option<DescribeShareGroupOffsetsResp
 }
 
 #[test]
+fn a_backlog_in_an_older_segment_does_not_wait_for_min_bytes() {
+    let (_keep, dir) = data_dir();
+    let broker = start(&dir);
+    let mut connection = broker.connect();
+    connection.call(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3);
+    connection.create_topic_with("t", 1, &[("internal.segment.bytes", "1024"), ("retention.ms", "-1")]);
+    set_group_config(&mut connection, "share.auto.offset.reset", "earliest");
+    for _ in 0..2 {
+        assert_eq!(connection.produce("t", 0, batch(&[&"x".repeat(600)]), -1).error_code, 0);
+    }
+
+    // The wait is far longer than the test's timeout.
+    let mut member = Member::join(&broker, "a");
+    let request = ShareFetchRequest { min_bytes: 100_000, max_wait_ms: i32::MAX, ..member.fetch_request(10) };
+    assert_eq!(acquired_ranges(&member.fetched(&request)), [(0, 0, 1)]);
+}
+
+#[test]
 fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);

@@ -16,6 +16,7 @@ mod log_dirs;
 mod log_format;
 mod many_partitions;
 pub(crate) mod metrics;
+mod min_bytes;
 mod missing_disk;
 mod quotas;
 mod record_limit;

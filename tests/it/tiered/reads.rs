@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla::common::random::Random;
-use ottla::protocol::batch::{BatchBuilder, Batches};
+use ottla::protocol::batch::{BatchBuilder, BatchViewMut, Batches};
 use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::fetch_request::FetchPartition;
@@ -190,6 +190,26 @@ fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
     wait_until("the log is compacted", || values(&connection.fetch("t", 0, 45))[0].0 == 49);
     node.alter("cleanup.policy=delete");
     assert_reads_unchanged(&node, || node.offload(0..1, 50));
+}
+
+#[test]
+fn a_remote_read_skips_the_empty_batches_of_former_compaction() {
+    let node = Node::start(&[LONG_FETCH_WAIT, ("log.cleaner.backoff.ms", "50")]);
+    node.create(1);
+    let mut connection = node.connect();
+    // Each batch is its producer's last, so compaction keeps it as an empty batch.
+    for producer_id in 0..35 {
+        let mut bytes = one_record(1000, "same").to_vec();
+        BatchViewMut::parse(&mut bytes).expect("a batch").set_producer_state(producer_id, 0, 0, false);
+        assert_eq!(connection.produce("t", 0, bytes.into(), -1).error_code, 0);
+    }
+    node.alter("cleanup.policy=compact");
+    wait_until("the log is compacted", || values(&connection.fetch("t", 0, 0))[0].0 == 29);
+    node.alter("cleanup.policy=delete");
+    node.offload(0..1, 30);
+
+    let data = connection.fetch("t", 0, 0);
+    assert_eq!(batches(&data).iter().map(|batch| batch.0).collect::<Vec<_>>(), [28, 29]);
 }
 
 #[test]

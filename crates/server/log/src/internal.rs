@@ -27,6 +27,12 @@ pub mod cold_reads {
     pub use crate::storage::log::cold_reads::{ColdRead, Load, defer_cold_read};
 }
 
+/// Removal of empty batches from a consumer's fetch response.
+pub mod empty_batches {
+    #[doc(hidden)]
+    pub use crate::storage::empty_batches::{offset_after_empty_batches, remove_empty_batches};
+}
+
 /// Detection and reporting of corrupt log data.
 pub mod damage {
     pub use crate::storage::damage::{

@@ -23,6 +23,16 @@ pub trait ReplicaLog {
     fn append_as_leader(&self, records: &[u8], leader_epoch: i32, append: LeaderAppend) -> Result<AppendInfo, AppendError>;
     fn append_as_follower(&self, records: &[u8]) -> Result<AppendInfo, AppendError>;
     fn read(&self, fetch_offset: i64, max_bytes: usize, min_one_message: bool, isolation: FetchIsolation) -> Result<ReadInfo, ReadError>;
+    #[doc(hidden)]
+    fn read_for_consumer(
+        &self,
+        fetch_offset: i64,
+        max_bytes: usize,
+        min_one_message: bool,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError> {
+        self.read(fetch_offset, max_bytes, min_one_message, isolation)
+    }
     fn maybe_increment_high_watermark(&self, offset: i64) -> bool;
     #[doc(hidden)]
     fn maybe_commit(&self, offset: i64) -> bool {
@@ -136,6 +146,16 @@ impl ReplicaLog for Log {
 
     fn read(&self, fetch_offset: i64, max_bytes: usize, min_one_message: bool, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
         self.read(fetch_offset, max_bytes, min_one_message, isolation)
+    }
+
+    fn read_for_consumer(
+        &self,
+        fetch_offset: i64,
+        max_bytes: usize,
+        min_one_message: bool,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError> {
+        self.read_for_consumer(fetch_offset, max_bytes, min_one_message, isolation)
     }
 
     fn maybe_increment_high_watermark(&self, offset: i64) -> bool {

@@ -3,7 +3,8 @@
 //! `DelayedFetch`, KIP-74 (limits), KIP-227 (sessions), KIP-320 and KIP-595 (epochs), KIP-951.
 //!
 //! - The broker responds immediately if `min_bytes` are available, a partition has an error, the
-//!   reader's log has diverged, or `max_wait_ms` is 0. Otherwise it waits up to `max_wait_ms`.
+//!   reader's log has diverged, the records come from an older segment than the log's end, or
+//!   `max_wait_ms` is 0. Otherwise it waits up to `max_wait_ms`.
 //! - The first batch of the first non-empty partition is returned even if it exceeds the limits, so
 //!   that the reader can make progress.
 //! - Since version 13, topics are identified by id.
@@ -61,7 +62,11 @@ const MAX_DISK_WAITS_WITH_RECORDS: usize = 3;
 pub struct ReadPass {
     results: Vec<(TopicKey, PartitionData)>,
     bytes: usize,
-    /// Whether to respond at once, because a partition has an error or the reader's log diverged.
+    /// The bytes that count towards `min_bytes`. Unlike `bytes`, they include first batches that
+    /// are left out because they exceed a limit.
+    available_bytes: usize,
+    /// Whether to respond at once, because a partition has an error or a backlog in an older
+    /// segment, or the reader's log diverged.
     urgent: bool,
     /// Whether the follower has newer partition metadata than this broker.
     is_early: bool,
@@ -252,7 +257,7 @@ pub async fn read_or_wait(
             pass = Box::pin(wait_for_disk(ctx, limits, pass, || read_partitions(broker, context, &partitions, limits, false))).await;
             is_over |= !pass.cold.is_empty();
         }
-        if is_over || pass.urgent || pass.bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
+        if is_over || pass.urgent || pass.available_bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
             return (pass, partitions);
         }
         is_first = pass.is_early;
@@ -362,6 +367,7 @@ pub fn read_partitions(
     let mut pass = ReadPass {
         results: Vec::with_capacity(partitions.len()),
         bytes: 0,
+        available_bytes: 0,
         urgent: false,
         is_early: false,
         exhausted: Vec::new(),
@@ -397,8 +403,8 @@ pub fn read_partitions(
                 // A repair would take a storage error for damage on this replica.
                 None if partition.is_stalled() => Err(ErrorCode::ReplicaNotAvailable),
                 None if partition.check_not_deposed().is_err() && limits.is_client => Err(ErrorCode::NotLeaderOrFollower),
-                None if limits.reads_followers => partition.fetch_from_replica(&params),
-                None => partition.fetch(&params),
+                None if limits.is_client => partition.fetch_as_consumer(&params, limits.reads_followers),
+                None => partition.fetch_from_replica(&params),
                 Some((replica_id, broker_epoch)) => {
                     let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
                     partition
@@ -411,6 +417,15 @@ pub fn read_partitions(
             Ok(FetchOutcome::Data(info)) => {
                 if context.is_incremental() && is_caught_up(&info, wanted.fetch_offset, limits.isolation) {
                     pass.exhausted.push((pass.results.len(), wake_ups));
+                }
+                // A cold partition keeps its share of the limit, so there may be nothing to send yet.
+                if pass.bytes > 0 || !info.first_entry_incomplete {
+                    pass.available_bytes += info.records.len();
+                    if pass.available_bytes < limits.min_bytes
+                        && let Ok(partition) = partition
+                    {
+                        pass.urgent |= partition.has_backlog(&info, wanted.fetch_offset, limits.isolation);
+                    }
                 }
                 to_partition_data(wanted.partition, info, &mut pass.bytes)
             }

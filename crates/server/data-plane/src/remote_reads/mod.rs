@@ -223,7 +223,12 @@ impl RemoteReads {
             let _turn = self.permits.acquire().await;
             let mut reserved = self.reserve(max_bytes).await;
             awaited = "the store";
-            let read = tiers.read(offset, max_bytes, isolation).await?;
+            // Only a broker that repairs its log skips the cache, and it needs every batch.
+            let read = if skips_cache {
+                tiers.read(offset, max_bytes, isolation).await?
+            } else {
+                tiers.read_for_consumer(offset, max_bytes, isolation).await?
+            };
             let enough = reserved.split(read.records.len());
             // Release the memory before reserving more, or two reads could deadlock.
             drop(reserved);

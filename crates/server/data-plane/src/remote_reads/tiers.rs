@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_log::internal::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use ottla_log::storage::errors::{ReadError, StorageError};
 use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
 use ottla_replication::partition::Partition;
@@ -83,6 +84,33 @@ impl<'a> TieredLogReader<'a> {
         Ok(ReadBatches { records, aborted })
     }
 
+    /// Like [`Self::read`], but leaves out empty batches where they would break a client. A topic
+    /// has such batches if it was compacted before it was tiered.
+    pub(super) async fn read_for_consumer(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        isolation: FetchIsolation,
+    ) -> Result<ReadBatches, ReadFailure> {
+        let mut read = self.read(offset, max_bytes, isolation).await?;
+        while let Some(next_offset) = offset_after_empty_batches(&read.records) {
+            let next = self.read(next_offset, max_bytes, isolation).await?;
+            if next.records.is_empty() {
+                break;
+            }
+            read = next;
+        }
+
+        if let Some(kept) = remove_empty_batches(&read.records, self.readable_end(isolation)) {
+            read.records = kept;
+        }
+        Ok(read)
+    }
+
+    fn readable_end(&self, isolation: FetchIsolation) -> i64 {
+        if isolation == FetchIsolation::TransactionCommitted { self.log.last_stable_offset() } else { self.log.high_watermark() }
+    }
+
     /// Reads batches at `offset`. Also returns their segment span, or `None` for a local read.
     async fn batches(
         &self,
@@ -90,8 +118,7 @@ impl<'a> TieredLogReader<'a> {
         max_bytes: usize,
         isolation: FetchIsolation,
     ) -> Result<(Bytes, Option<SegmentSpan>), ReadFailure> {
-        let is_committed = isolation == FetchIsolation::TransactionCommitted;
-        let end = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
+        let end = self.readable_end(isolation);
         loop {
             if offset >= end {
                 return Ok((Bytes::new(), None));

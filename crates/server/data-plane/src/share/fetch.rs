@@ -1,7 +1,8 @@
 //! Handles a ShareFetch: waits until there are records that the member may acquire, and then
 //! acquires them. Sources: `DelayedShareFetch`, `ShareFetchUtils`, `PartitionMaxBytesStrategy`.
 //!
-//! - The broker responds immediately on an error, or if `min_bytes` of records can be acquired.
+//! - The broker responds immediately on an error, if `min_bytes` of records can be acquired, or if
+//!   the records come from an older segment than the log's end.
 //!   Otherwise it waits until records become available or the request times out.
 //! - `max_bytes` is split equally among the partitions. Only the first non-empty partition may
 //!   exceed its share, and the session moves partitions that returned records to the back.
@@ -111,7 +112,8 @@ impl PendingFetch<'_> {
             // A failed remote read does not complete the fetch, because the member would retry in a
             // loop.
             let is_due = |it: &Candidate| it.read.as_ref().map_or(!it.is_remote, |read| it.is_remote && !read.records.is_empty());
-            if is_late || candidates.iter().any(is_due) || (!candidates.is_empty() && bytes >= self.fetch.min_bytes) {
+            let has_min_bytes = !candidates.is_empty() && bytes >= self.fetch.min_bytes;
+            if is_late || has_min_bytes || candidates.iter().any(|it| is_due(it) || self.has_backlog(it)) {
                 let (fetched, again) = self.acquire(candidates);
                 let has_changes = fetched.iter().any(|it| it.error.is_some() || !it.acquired.is_empty());
                 if again && !has_changes {
@@ -124,6 +126,11 @@ impl PendingFetch<'_> {
             }
             is_late = tokio::time::timeout_at(deadline, waiter.woken()).await.is_err();
         }
+    }
+
+    fn has_backlog(&self, candidate: &Candidate) -> bool {
+        let (Ok(loaded), Ok(read)) = (&self.partitions[candidate.at].1, &candidate.read) else { return false };
+        loaded.partition.has_backlog(read, candidate.fetch_offset, self.isolation)
     }
 
     fn failed(&self) -> Vec<FetchedPartition> {

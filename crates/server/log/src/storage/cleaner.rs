@@ -13,9 +13,11 @@
 //! decide which records stay. A new segment is written as `.cleaned`, renamed to `.swap`, and then
 //! replaces the originals. After a crash `super::loader` finishes or undoes the replacement.
 //!
-//! Invariant: a crash at any moment leaves either the old segments of a group or the new one, never
-//! a mixture. The new one ends at the same offset as the old ones, which tells the loader which
-//! segments it replaces.
+//! Invariant: a round leaves the batches that Kafka leaves. So a new segment may be empty, or end
+//! before the old ones did.
+//! Invariant: a crash at any moment leaves either the old segments of a group or the new one. Old
+//! segments that begin after the new one's last batch may remain too, as in Kafka. They hold only
+//! removable records, which the next round removes.
 //! Invariant: a record is removed only after the reason for it is synced: the later record of its
 //! key, or the marker that aborted it. (Kafka does not wait.)
 //! Invariant: neither the active segment nor any record at or above the last stable offset is
@@ -151,10 +153,9 @@ impl Cleaner<'_> {
             map: &map,
             transactions: AbortedTxnTracker::new(aborted),
             last_records: Default::default(),
-            repeatable_from: log.repeatable_from(&inactive)?,
             now_ms: self.clock.now_ms(),
             delete_retention_ms: config.delete_retention_ms,
-            keep_batch_before: 0,
+            round_end_offset: cleanable.end_offset,
             counts: Counts::default(),
         };
         let rewritten: Vec<Arc<Segment>> =
@@ -279,7 +280,6 @@ impl Cleaner<'_> {
     ) -> Result<(), CleanError> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(()) };
         let (dir, base_offset) = (log.dir(), first.base_offset());
-        survivors.keep_batch_before = last.read_next_offset()?;
         survivors.last_records = log
             .last_data_offsets()
             .into_iter()

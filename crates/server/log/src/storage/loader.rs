@@ -427,7 +427,8 @@ impl LogLoader<'_> {
             if let (Some(base_offset), true) = (base_offset_of(path), name.ends_with(".log.swap")) {
                 let segment = Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, SWAP_SUFFIX)?;
                 first = first.min(base_offset);
-                end = end.max(segment.read_next_offset()?);
+                // An empty swap still replaces the files at its own base offset.
+                end = end.max(segment.read_next_offset()?).max(base_offset.saturating_add(1));
             }
         }
         if swaps.is_empty() {

@@ -18,6 +18,7 @@ pub(crate) mod damage;
 mod dir_checkpoints;
 pub mod dir_health;
 mod dir_names;
+pub(crate) mod empty_batches;
 mod entry_file;
 mod epochs;
 pub mod errors;

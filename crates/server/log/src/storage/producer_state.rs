@@ -397,15 +397,6 @@ impl ProducerState {
         self.producers.iter().map(|(&id, entry)| (id, (entry.producer_epoch, entry.last_data_offset()))).collect_map()
     }
 
-    /// Returns each producer's oldest cached offset, and how many earlier batches it may retry.
-    pub(super) fn oldest_batches(&self) -> BTreeMap<i64, (i64, usize)> {
-        let oldest = |(&id, entry): (&i64, &ProducerEntry)| {
-            let first = entry.batches.front()?;
-            Some((id, (first.first_offset(), if first.first_sequence() == 0 { 0 } else { NUM_BATCHES_TO_RETAIN - entry.batches.len() })))
-        };
-        self.producers.iter().filter_map(oldest).collect()
-    }
-
     /// Loads the newest snapshot in `(log_start_offset, log_end_offset]`, unless the state already
     /// ends at `log_end_offset`.
     pub(super) fn truncate_and_reload(&mut self, log_start_offset: i64, log_end_offset: i64, now_ms: i64) -> Result<(), StorageError> {

@@ -142,6 +142,7 @@ pub(super) struct Segment {
     is_txn_index_unreadable: AtomicBool,
     /// Where the recently written bytes begin, now and after the next [`Segment::age`].
     fresh_from: [AtomicU64; 2],
+    has_empty_batches: AtomicBool,
 }
 
 pub(super) const LOG_SUFFIX: &str = ".log";
@@ -194,6 +195,7 @@ impl Segment {
             bad_blocks: BadBlocks::default(),
             is_txn_index_unreadable: AtomicBool::new(false),
             fresh_from: Default::default(),
+            has_empty_batches: AtomicBool::new(false),
         }
     }
 
@@ -242,6 +244,7 @@ impl Segment {
             bad_blocks: BadBlocks::default(),
             is_txn_index_unreadable: AtomicBool::new(false),
             fresh_from: [size; 2].map(AtomicU64::new),
+            has_empty_batches: AtomicBool::new(false),
             padding: Padding::default(),
             file,
             is_created: AtomicBool::new(true),
@@ -289,10 +292,21 @@ impl Segment {
         if !self.file.is_over_limit() && !fs::is_reserved(&*file) {
             return Ok(Records::File(FileSlice { file, position, len }));
         }
+        Ok(Records::Bytes(self.read_bytes(position, len)?.into()))
+    }
+
+    /// Copies up to `len` bytes at `position` into memory.
+    pub(super) fn read_bytes(&self, position: u64, len: usize) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; len];
-        let read = fs::read_at(&file, self.path(), &mut bytes, position).map_err(StorageError::into_damage_if_unreadable)?;
+        let read = fs::read_at(&*self.file()?, self.path(), &mut bytes, position).map_err(StorageError::into_damage_if_unreadable)?;
         bytes.truncate(read);
-        Ok(Records::Bytes(bytes.into()))
+        Ok(bytes)
+    }
+
+    /// Returns whether this process has appended or verified a batch without records here. A read
+    /// returns only batches to which one of the two has happened.
+    pub(super) fn has_empty_batches(&self) -> bool {
+        self.has_empty_batches.load(Ordering::Relaxed)
     }
 
     /// Returns whether `position` was written after the second-to-last [`Segment::age`].
@@ -430,6 +444,9 @@ impl Segment {
         for batch in batches {
             let (base_offset, size_bytes) = (batch.header.base_offset, batch.size_bytes());
             inner.latest.push(BatchPosition { base_offset, position, size_bytes }, batch.header.last_offset());
+            if batch.header.record_count == 0 {
+                self.has_empty_batches.store(true, Ordering::Relaxed);
+            }
             position += size_bytes as u64;
         }
         self.load_max_timestamp(&mut inner)?;

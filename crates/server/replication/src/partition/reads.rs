@@ -38,28 +38,50 @@ pub enum FetchOutcome {
     },
 }
 
+impl Partition {
+    /// Returns whether `read` has records from an older segment, which no wait for `min_bytes`
+    /// could enlarge. A throttled follower gets no records, and so keeps waiting. Source: case F of
+    /// `DelayedFetch.tryComplete`.
+    #[doc(hidden)]
+    pub fn has_backlog(&self, read: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
+        !read.records.is_empty() && self.log().is_ok_and(|log| log.is_in_older_segment(fetch_offset, isolation))
+    }
+}
+
 impl<L: ReplicaLog> Partition<L> {
     /// Serves a consumer fetch. Fails unless this broker is the leader.
     pub fn fetch(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
         let log = self.leader_log(params.current_leader_epoch)?;
-        self.read(&log, params)
+        self.read(&log, params, L::read)
     }
 
     /// Serves a consumer fetch on either a leader or a follower (KIP-392).
     pub fn fetch_from_replica(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
-        let log = {
-            let state = self.state();
-            state.check_leader_epoch(params.current_leader_epoch)?;
-            // A broker whose registration was replaced has a stale log, and would reject valid
-            // offsets.
-            if state.gone || !self.host.is_registered() || state.tier_status == TierStatus::AwaitsStore {
-                return Err(ErrorCode::NotLeaderOrFollower);
-            }
-            state.log.clone().ok_or(ErrorCode::KafkaStorageError)?
-        };
-        self.read(&log, params)
+        let log = self.replica_log(params.current_leader_epoch)?;
+        self.read(&log, params, L::read)
+    }
+
+    /// Serves a client's fetch, without the empty batches that would break it. Unless the client
+    /// `reads_followers`, fails if this broker is not the leader.
+    #[doc(hidden)]
+    pub fn fetch_as_consumer(&self, params: &FetchParams, reads_followers: bool) -> Result<FetchOutcome, ErrorCode> {
+        self.check_disk()?;
+        let epoch = params.current_leader_epoch;
+        let log = if reads_followers { self.replica_log(epoch)? } else { self.leader_log(epoch)? };
+        self.read(&log, params, L::read_for_consumer)
+    }
+
+    /// Returns the log for reading, whether this broker leads or follows.
+    fn replica_log(&self, current_leader_epoch: i32) -> Result<Arc<L>, ErrorCode> {
+        let state = self.state();
+        state.check_leader_epoch(current_leader_epoch)?;
+        // A broker whose registration was replaced has a stale log, and would reject valid offsets.
+        if state.gone || !self.host.is_registered() || state.tier_status == TierStatus::AwaitsStore {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        state.log.clone().ok_or(ErrorCode::KafkaStorageError)
     }
 
     /// Returns the follower from which a client should read instead of this leader.
@@ -94,7 +116,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             Arc::clone(log)
         };
-        let outcome = self.read(&log, params)?;
+        let outcome = self.read(&log, params, L::read)?;
         if let FetchOutcome::Data(info) = &outcome
             && is_new
         {
@@ -160,7 +182,12 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(())
     }
 
-    fn read(&self, log: &L, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
+    fn read(
+        &self,
+        log: &L,
+        params: &FetchParams,
+        read_log: impl FnOnce(&L, i64, usize, bool, FetchIsolation) -> Result<ReadInfo, ReadError>,
+    ) -> Result<FetchOutcome, ErrorCode> {
         if params.last_fetched_epoch >= 0 {
             let (epoch, end_offset) = log.end_offset_for_epoch(params.last_fetched_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
             // An offset below the log start offset is out of range, regardless of its epoch
@@ -182,7 +209,7 @@ impl<L: ReplicaLog> Partition<L> {
         if log.is_in_unchecked_gap(params.fetch_offset) && self.is_leader() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        match log.read(params.fetch_offset, params.max_bytes, params.min_one_message, params.isolation) {
+        match read_log(log, params.fetch_offset, params.max_bytes, params.min_one_message, params.isolation) {
             Ok(info) => Ok(FetchOutcome::Data(info)),
             Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset })
                 if (log_start_offset..log_end_offset).contains(&offset) =>

@@ -7,8 +7,7 @@
 //! is past its delete horizon or belongs to an aborted transaction.
 //! Invariant: offsets never change. The remaining batch keeps its first and last offset.
 //! Invariant: for each producer that the log knows, the batch with its last sequence number stays,
-//! even if it becomes empty. Differs: a non-transactional producer's previous four batches are kept
-//! too, to detect duplicates after a restart.
+//! even if it becomes empty. So does the last batch of the round. No other empty batch stays.
 //! Invariant: tombstones, and markers of transactions without remaining data, get a delete horizon
 //! the first time they are seen, and stay until then.
 
@@ -43,13 +42,11 @@ pub(super) struct CompactionFilter<'a> {
     pub(super) map: &'a OffsetMap,
     pub(super) transactions: AbortedTxnTracker,
     pub(super) last_records: BTreeMap<i64, LastProducerRecord>,
-    /// The offset of the oldest batch that each producer may retry.
-    pub(super) repeatable_from: BTreeMap<i64, i64>,
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: i64,
-    /// The batch that ends before this offset stays, even if it becomes empty, so that the new
-    /// segment ends at the same offset as the old ones.
-    pub(super) keep_batch_before: i64,
+    /// The first uncleanable offset. The batch just before it stays even if it becomes empty, so
+    /// that a consumer's position can reach this offset.
+    pub(super) round_end_offset: i64,
     pub(super) counts: Counts,
 }
 
@@ -123,10 +120,7 @@ impl CompactionFilter<'_> {
     }
 
     fn keep_header_if_needed(&self, header: &BatchHeader, out: &mut Vec<u8>) {
-        // A rejected retry aborts its transaction, so it cannot cause duplicates.
-        let is_repeatable =
-            !header.is_transactional() && self.repeatable_from.get(&header.producer_id).is_some_and(|from| header.base_offset >= *from);
-        if is_repeatable || header.next_offset() == self.keep_batch_before || self.is_last_of_its_producer(header) {
+        if header.next_offset() == self.round_end_offset || self.is_last_of_its_producer(header) {
             out.extend_from_slice(&empty_batch(header));
         }
     }

@@ -45,6 +45,7 @@ pub struct ColdRead {
 impl ColdRead {
     fn covers(&self, other: &ColdRead) -> bool {
         (self.params.fetch_offset, self.isolation) == (other.params.fetch_offset, other.isolation)
+            && self.params.is_consumer == other.params.is_consumer
             && self.params.max_bytes >= other.params.max_bytes
             && (self.params.min_one_message || !other.params.min_one_message)
     }

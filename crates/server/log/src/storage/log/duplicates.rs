@@ -2,44 +2,16 @@
 //!
 //! A producer may retry its last five batches, but a snapshot holds only the last. After a clean
 //! stop or truncation, Kafka rejects the other four, and they are duplicated under a new epoch.
-//! Here the log is searched before rejecting, and compaction keeps the headers for that.
-
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+//! Here the log is searched before rejecting. A batch that compaction has removed is rejected.
 
 use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::producer_state::{BatchMetadata, ProducerBatch};
-use crate::storage::segment::Segment;
 
 /// The byte limit of a duplicate search, which blocks appends.
 const MAX_SEARCHED_BYTES: usize = 32 << 20;
 
 impl Log {
-    /// Returns the oldest offset that each producer may retry, searching `segments` if needed.
-    pub(in crate::storage) fn repeatable_from(&self, segments: &[Arc<Segment>]) -> Result<BTreeMap<i64, i64>, StorageError> {
-        let mut oldest = self.writer().producers.oldest_batches();
-        for segment in segments.iter().rev() {
-            if !oldest.values().any(|&(offset, missing)| missing > 0 && offset > segment.base_offset()) {
-                continue;
-            }
-            let mut earlier = BTreeMap::<i64, VecDeque<i64>>::new();
-            segment.visit_headers(0, |header, _| {
-                let wanted = oldest.get(&header.producer_id).filter(|(offset, missing)| *missing > 0 && header.base_offset < *offset);
-                if let Some(&(_, missing)) = wanted {
-                    let last = earlier.entry(header.producer_id).or_default();
-                    last.push_back(header.base_offset);
-                    last.drain(..last.len().saturating_sub(missing));
-                }
-                Ok(true)
-            })?;
-            for (id, last) in earlier {
-                oldest.entry(id).and_modify(|(offset, missing)| (*offset, *missing) = (last[0], *missing - last.len()));
-            }
-        }
-        Ok(oldest.into_iter().map(|(id, (offset, _))| (id, offset)).collect())
-    }
-
     /// Searches the log for a duplicate of a batch that the producer state rejects.
     #[cold]
     pub(super) fn search_duplicate(&self, writer: &WriterState, batch: &ProducerBatch) -> Result<Option<BatchMetadata>, StorageError> {

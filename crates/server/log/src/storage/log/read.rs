@@ -16,6 +16,7 @@ use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::records::Records;
 
 use super::{Log, OffsetMetadata, Offsets};
+use crate::storage::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs::page_cache::{self, MayWait};
 use crate::storage::segment::{BatchPosition, Boundary, Segment};
@@ -81,9 +82,16 @@ pub(super) struct ReadParams {
     pub(super) trusts_fresh: bool,
     /// The number of bytes at the fetch offset that the read pool has just verified.
     pub(super) verified_bytes: usize,
+    /// Whether to apply the rules of [`crate::storage::empty_batches`].
+    pub(super) is_consumer: bool,
 }
 
 impl ReadParams {
+    fn new(fetch_offset: i64, max_bytes: usize, min_one_message: bool) -> ReadParams {
+        let trusts_fresh = damage::skips_verifying_recent_writes();
+        ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh, verified_bytes: 0, is_consumer: false }
+    }
+
     /// Returns whether the read can return only the log's offsets.
     pub(super) fn is_empty(&self) -> bool {
         self.max_bytes == 0 && !self.min_one_message
@@ -108,6 +116,14 @@ fn verified_length(segment: &Segment, start: BatchPosition, fetch_offset: i64, l
     }
 }
 
+fn readable_end(offsets: &Offsets, isolation: FetchIsolation) -> OffsetMetadata {
+    match isolation {
+        FetchIsolation::LogEnd => offsets.log_end,
+        FetchIsolation::HighWatermark => offsets.high_watermark,
+        FetchIsolation::TransactionCommitted => offsets.last_stable(),
+    }
+}
+
 impl Log {
     /// Reads up to `max_bytes`, starting with the batch that contains `fetch_offset`. With
     /// `min_one_message`, an oversized first batch is returned in full. An offset that is only in
@@ -119,8 +135,26 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        let trusts_fresh = damage::skips_verifying_recent_writes();
-        self.read_or_defer(ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh, verified_bytes: 0 }, isolation)
+        self.read_or_defer(ReadParams::new(fetch_offset, max_bytes, min_one_message), isolation)
+    }
+
+    /// Like [`Log::read`], but leaves out empty batches where they would break a client.
+    #[doc(hidden)]
+    pub fn read_for_consumer(
+        &self,
+        fetch_offset: i64,
+        max_bytes: usize,
+        min_one_message: bool,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError> {
+        self.read_or_defer(ReadParams { is_consumer: true, ..ReadParams::new(fetch_offset, max_bytes, min_one_message) }, isolation)
+    }
+
+    /// Returns whether `offset` lies before the segment in which the readable records end. A read
+    /// stops at the end of a segment, so no append can enlarge a read from there.
+    #[doc(hidden)]
+    pub fn is_in_older_segment(&self, offset: i64, isolation: FetchIsolation) -> bool {
+        offset < readable_end(&self.offsets(), isolation).segment_base_offset
     }
 
     /// Reads complete, verified batches from `offset` for internal readers. Returns up to
@@ -132,7 +166,7 @@ impl Log {
 
     #[doc(hidden)]
     pub fn read_verified_up_to(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Bytes, ReadError> {
-        let wanted = ReadParams { fetch_offset: offset, max_bytes, min_one_message: true, trusts_fresh: false, verified_bytes: 0 };
+        let wanted = ReadParams { trusts_fresh: false, ..ReadParams::new(offset, max_bytes, true) };
         let bytes = match self.read_with_params(wanted, isolation)?.records {
             Records::Bytes(bytes) => bytes,
             Records::File(slice) => {
@@ -175,11 +209,7 @@ impl Log {
         if fetch_offset < offsets.log_start_offset || fetch_offset > log_end_offset {
             return Err(ReadError::OffsetOutOfRange { offset: fetch_offset, log_start_offset: offsets.log_start_offset, log_end_offset });
         }
-        let max = match isolation {
-            FetchIsolation::LogEnd => offsets.log_end,
-            FetchIsolation::HighWatermark => offsets.high_watermark,
-            FetchIsolation::TransactionCommitted => offsets.last_stable(),
-        };
+        let max = readable_end(&offsets, isolation);
         if fetch_offset >= max.offset {
             return Ok(info);
         }
@@ -213,7 +243,7 @@ impl Log {
         active_base_offset: i64,
         info: &mut ReadInfo,
     ) -> Result<bool, StorageError> {
-        let ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh, verified_bytes } = wanted;
+        let ReadParams { mut fetch_offset, max_bytes, min_one_message, trusts_fresh, mut verified_bytes, is_consumer } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
         if candidate.is_none() || wanted.is_empty() {
             return Ok(candidate.is_some());
@@ -247,12 +277,29 @@ impl Log {
                 let _call = fs::calls::Call::begin_read(&file);
                 page_cache::check_cached(&file, segment.path(), start.position..start.position + len as u64)?;
             }
+
+            // Records are read without the segment's lock, so the pool may wait for them.
+            let mode = if is_inline { MayWait::Never } else { MayWait::Always };
             if !is_trusted && !info.first_entry_incomplete {
-                // Verification reads without the segment's lock, so the pool may wait here.
-                let mode = if is_inline { MayWait::Never } else { MayWait::Always };
                 len = page_cache::with_mode(mode, || verified_length(&segment, start, fetch_offset, len))?;
             }
             info.records = segment.records(start.position, len)?;
+
+            if is_consumer && segment.has_empty_batches() && !info.first_entry_incomplete {
+                let bytes = page_cache::with_mode(mode, || segment.read_bytes(start.position, len))?;
+                if let Some(kept) = remove_empty_batches(&bytes, max.offset) {
+                    info.records = Records::Bytes(kept);
+                }
+                // If nothing follows, the empty batch is sent so that the position reaches the end.
+                if let Some(next_offset) = offset_after_empty_batches(&bytes)
+                    && next_offset < max.offset
+                    && !self.is_in_unchecked_gap(next_offset)
+                {
+                    (fetch_offset, verified_bytes, candidate) = (next_offset, 0, Some(segment));
+                    continue;
+                }
+            }
+
             if let Some(aborted) = &mut info.aborted_transactions {
                 let next_segment = || self.higher_segment(base_offset).map(|next| next.base_offset());
                 let upper_bound = segment.offset_after_position(start.position + len as u64)?.or_else(next_segment).unwrap_or(max.offset);

@@ -45,6 +45,14 @@ impl Log {
 
     fn replace(&self, writer: &mut WriterState, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
         let (dir, base_offset) = (self.dir(), new.base_offset());
+        // The active segment is never replaced, so there is a next one.
+        let last_old = old.last().map_or(base_offset, |last| last.base_offset());
+        let next_base_offset = self.higher_segment(last_old).map_or(base_offset, |next| next.base_offset());
+
+        // The new segment may end before the next one begins. Recovery would take that gap for a
+        // hole if it lay after the sync marker. The cleaner has flushed all of these segments.
+        self.unsynced_tail().advance(&dir, next_base_offset)?;
+
         // The loader rolls back the swap if any `.cleaned` file remains, so all of these files must
         // be durable before the first rename.
         fs::sync_dir(&dir)?;
@@ -67,10 +75,8 @@ impl Log {
                 return Ok(OffsetMetadata { segment_base_offset: base_offset, position, ..known });
             }
             // The offset lies beyond the last batch, so its place is the beginning of the next
-            // segment. There is one, because the active segment is never replaced.
-            let last_old = old.last().map_or(base_offset, |last| last.base_offset());
-            let next = self.higher_segment(last_old).map_or(base_offset, |next| next.base_offset());
-            Ok(OffsetMetadata { segment_base_offset: next, position: 0, ..known })
+            // segment.
+            Ok(OffsetMetadata { segment_base_offset: next_base_offset, position: 0, ..known })
         };
         // The writer lock is held, so neither offset changes here.
         let before = *self.offsets();

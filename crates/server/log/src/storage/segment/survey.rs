@@ -90,7 +90,12 @@ impl Segment {
         let mut window = self.window(&file, end.position, until.saturating_sub(from.position));
         let stop = self.damage_from(from.position).map_or(end, |damage| start_boundary(&damage));
         let mut walk = BatchWalker::new(&mut window, from, stop);
-        let fault = match walk.verify(until)? {
+        let outcome = walk.verify(until)?;
+        if walk.has_seen_empty_batch {
+            self.has_empty_batches.store(true, Ordering::Relaxed);
+        }
+
+        let fault = match outcome {
             Ok(verified) if !walk.first_unverified || from.position == 0 => return self.check_for_missing_tail(verified, end),
             Ok(verified) => {
                 self.survey(from.offset, from.position + 1)?;

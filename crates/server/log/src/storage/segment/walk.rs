@@ -42,11 +42,12 @@ pub(super) struct BatchWalker<'w, 'f> {
     /// Set by [`BatchWalker::verify`] if a gap follows the first batch. Its base offset may then be too low,
     /// which only the batch before it can show.
     pub(super) first_unverified: bool,
+    pub(super) has_seen_empty_batch: bool,
 }
 
 impl<'w, 'f> BatchWalker<'w, 'f> {
     pub(super) fn new(window: &'w mut ReadWindow<'f>, at: Boundary, end: Boundary) -> BatchWalker<'w, 'f> {
-        BatchWalker { window, at, end, gap: None, first_unverified: false }
+        BatchWalker { window, at, end, gap: None, first_unverified: false, has_seen_empty_batch: false }
     }
 
     /// Advances by one batch, verifying its CRC if it ends at or before byte `verified_to`.
@@ -87,6 +88,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
         if header.base_offset > at.offset {
             self.gap = Some(at);
         }
+        self.has_seen_empty_batch |= header.record_count == 0;
         self.at = Boundary { position: batch_end, offset: header.next_offset() };
         Ok(Ok(header))
     }

@@ -1,7 +1,6 @@
 //! Crashes after each single file operation of a compaction, and of the recovery after it.
 //!
-//! Invariant: after a crash at any moment, each group of segments is in the state before its swap
-//! or in the state after it.
+//! Invariant: after a crash at any moment, the log has every record that the round retains.
 
 use super::{DAY_MS, batch, clean, clean_within, committed, compacted, contents, end_transaction};
 use crate::storage::fs;
@@ -121,6 +120,66 @@ fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
         let values = super::last_values(committed(&log, 1000));
         assert!(values.contains_key("k"), "seed {seed}: {values:?}");
     }
+}
+
+/// Writes two groups of three segments. Nothing stays of the first, and of the second only its
+/// first segment, so neither swap file covers its group.
+fn write_groups_that_end_early(log: &Log) {
+    let keys = ["k", "k", "k", "kept", "k", "k", "k"];
+    for (sequence, key) in (0..).zip(keys) {
+        produce(log, &batch(1, sequence, false, &[(key, Some(&sequence.to_string()))]));
+        log.roll().expect("rolled");
+    }
+    produce(log, &batch(1, 7, false, &[("active", Some("7"))]));
+}
+
+#[test]
+fn a_power_cut_during_a_swap_that_ends_early_loses_nothing() {
+    for operations in 0.. {
+        let disk = fs::faults::SimulatedDisk::new();
+        let fixture = compacted(230);
+        let options = || LogOptions { dir: disk.dir().join("t-0"), had_clean_shutdown: false, ..fixture.options() };
+        let log = Log::open(options()).expect("opened");
+        write_groups_that_end_early(&log);
+        log.flush().expect("flushed");
+
+        fs::faults::fail_after(operations);
+        let is_done = clean_within(&log, &fixture.clock, 1 << 20).is_ok();
+        fs::faults::clear();
+        drop(log);
+        disk.cut_power(&mut ottla_wire::common::random::Random::new(operations));
+
+        // The checkpoint of the recovery point may or may not have been written.
+        let recovery_point = if operations % 2 == 0 { 0 } else { 8 };
+        let log = Log::open(LogOptions { recovery_point, ..options() }).expect("opened");
+        log.update_high_watermark(log.log_end_offset());
+        let found = offsets(&log);
+        assert!([3, 6, 7].iter().all(|offset| found.contains(offset)), "{operations} operations: {found:?}");
+        assert!(log.damage().is_empty() && log.log_start_offset() == 0, "{operations} operations");
+
+        clean(&log, &fixture.clock);
+        assert_eq!(offsets(&log), [3, 6, 7], "{operations} operations");
+        if is_done {
+            break;
+        }
+    }
+}
+
+/// A shutdown that syncs the whole file system leaves the sync marker where it was.
+#[test]
+fn recovery_does_not_take_a_compaction_gap_for_a_hole() {
+    let fixture = compacted(230);
+    let log = fixture.open();
+    write_groups_that_end_early(&log);
+    log.close_unsynced().expect("closed");
+    drop(log);
+
+    let log = Log::open(LogOptions { had_clean_shutdown: true, recovery_point: 8, ..fixture.options() }).expect("opened");
+    log.update_high_watermark(8);
+    clean(&log, &fixture.clock);
+    drop(log);
+
+    assert_eq!(offsets(&reopen(&fixture)), [3, 6, 7]);
 }
 
 fn copy_fixture(of: &Fixture) -> Fixture {

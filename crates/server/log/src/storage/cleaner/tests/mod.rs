@@ -2,6 +2,7 @@
 //! share.
 
 mod crash;
+mod empty_batches;
 mod swap;
 
 use std::collections::BTreeMap;
@@ -265,7 +266,7 @@ fn an_emptied_last_batch_still_remembers_its_producer() {
 }
 
 #[test]
-fn duplicates_are_detected_after_compaction_and_restart() {
+fn a_retry_is_not_appended_again_after_compaction_and_restart() {
     for restarts_first in [false, true] {
         let fixture = compacted(400);
         let mut log = fixture.open();
@@ -282,9 +283,10 @@ fn duplicates_are_detected_after_compaction_and_restart() {
             }
         }
         assert_eq!(contents(&log).len(), 1);
-        (7..12).for_each(|sequence| append_keyed(&log, sequence, &[("k", Some("v"))]));
-        assert_eq!(log.log_end_offset(), 12);
+        // As in Kafka, only the last batch is still known to be a duplicate.
+        append_keyed(&log, 11, &[("k", Some("v"))]);
         assert!(log.append_as_leader(&batch(1, 6, false, &[("k", Some("v"))]), 0, AppendOrigin::Client).is_err());
+        assert_eq!(log.log_end_offset(), 12);
     }
 }
 
