@@ -1,0 +1,65 @@
+"""Reads the aged topics with third-party consumers, from several offsets.
+
+Each program in clients/aged takes a bootstrap server and any number of `TOPIC:OFFSET`. From each it
+reads committed records up to the key `last`, and prints `TOPIC:OFFSET offset key value` for each.
+"""
+
+import itertools
+import os
+import random
+import subprocess
+
+from harness import HERE, KAFKA, Suite, sh
+
+from .batches import ABORT_KEY, CONTROL, TRANSACTIONAL, Batch, Record
+from .history import History
+from .wire import EARLIEST
+
+READERS = ("java", "librdkafka", "kafka-python", "kafkajs", "franz-go", "sarama", "kafka-go")
+PROGRAMS = os.path.join(HERE, "clients/aged")
+TIMEOUT_SECONDS = 240
+
+
+def command(suite: Suite, reader: str) -> list[str]:
+    if reader == "java":
+        suite.need_java()
+        return [KAFKA, "program", f"{PROGRAMS}/AgedReader.java"]
+    if reader == "kafkajs":
+        return ["env", f"NODE_PATH={suite.node_modules()}/node_modules", "node", f"{PROGRAMS}/reader.mjs"]
+    if reader in ("librdkafka", "kafka-python"):
+        return [suite.python(), f"{PROGRAMS}/reader.py", reader]
+    return [suite.go_program("aged/go"), reader]
+
+
+def committed_records(batches: list[Batch]) -> list[Record]:
+    records, is_aborted = [], {}
+    for batch in reversed([it for it in batches if it.records]):
+        if batch.attributes & CONTROL:
+            is_aborted[batch.producer_id] = batch.records[0].key == ABORT_KEY
+        elif not (batch.attributes & TRANSACTIONAL and is_aborted[batch.producer_id]):
+            records += batch.records
+    return sorted(records)
+
+
+def check_reader(suite: Suite, reader: str, history: History) -> None:
+    sampler, positions, expected = random.Random(history.seed), [], []
+    for topic in history.topics:
+        # kafka-go returns markers and aborted records from any broker.
+        if reader == "kafka-go" and topic.has_transactions:
+            continue
+
+        batches, start = history.stored_batches(topic), history.offset(topic, EARLIEST)
+        empty = [it.base_offset for it in batches if not it.records and it.base_offset >= start]
+        offsets = {start, *empty[-1:], *sampler.sample(range(start, batches[-1].last_offset), 2)}
+        for offset in sorted(offsets):
+            position = f"{topic.name}:{offset}"
+            records = [it for it in committed_records(batches) if it.offset >= offset]
+            positions.append(position)
+            expected += [f"{position} {it.offset} {it.key.decode()} {(it.value or b'').decode()}" for it in records]
+
+    try:
+        output = sh(*command(suite, reader), history.broker.bootstrap, *positions, timeout=TIMEOUT_SECONDS)
+    except subprocess.TimeoutExpired as timeout:
+        output = (timeout.stdout or b"").decode() + f"nothing more in {TIMEOUT_SECONDS} s"
+    for line, wanted in itertools.zip_longest(output.splitlines(), expected):
+        assert line == wanted, f"expected {wanted!r}, but read {line!r}"

@@ -1,0 +1,24 @@
+// Reads with KafkaJS; see aged/readers.py.
+import { createRequire } from "node:module";
+const { Kafka, logLevel } = createRequire(import.meta.url)("kafkajs");
+
+const [bootstrap, ...positions] = process.argv.slice(2);
+const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING });
+
+for (const position of positions) {
+  const [topic, offset] = position.split(":");
+  const consumer = kafka.consumer({ groupId: position, maxWaitTimeInMs: 50 });
+  await consumer.connect();
+  await consumer.subscribe({ topic });
+
+  await new Promise((resolve, reject) => {
+    const eachMessage = async ({ message }) => {
+      console.log(`${position} ${message.offset} ${message.key} ${message.value ?? ""}`);
+      if (`${message.key}` === "last") resolve();
+    };
+    consumer.on(consumer.events.CRASH, (event) => reject(event.payload.error));
+    consumer.run({ eachMessage }).catch(reject);
+    consumer.seek({ topic, partition: 0, offset });
+  });
+  await consumer.disconnect();
+}
