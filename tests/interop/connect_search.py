@@ -207,7 +207,36 @@ def data_streams(rig):
     rig.produce("events", [(None, times[1])])
     rig.worker.put("events-anew", config)
     rig.expect_committed("events-anew", 1)
-    rig.expect_ledger("events-anew", "assumed-replay")
+    stored = rig.search.documents("logs-app-events").values()
+    assert sorted(it["at"] for it in stored) == [times[n]["at"] for n in (0, 1, 1)], stored
+    rig.expect_ledger("events-anew")
+
+
+def keyed_streams(rig):
+    """Each event of a repeated key is stored once, through a replay and a rollover."""
+    rig.search.call("PUT", "/_index_template/k", {"index_patterns": ["k-*"], "data_stream": {}})
+    classes = {
+        "k-app-hosts": {"data.stream.type": "k", "data.stream.dataset": "app"},
+        "hosts": {"connector.class": AIVEN, "data.stream.enabled": "true"},
+    }
+
+    def copy(name, numbers):
+        rig.produce("hosts", [(f"host{n % 5}", {"n": n}) for n in numbers])
+        for stream, keys in classes.items():
+            rig.worker.run(f"{name}-{stream}", rig.config("hosts", keys))
+            rig.expect_committed(f"{name}-{stream}", numbers.stop)
+            rig.worker.delete(f"{name}-{stream}")
+            # Backing indexes can have the same ids, so this does not collect documents by id.
+            rig.search.call("POST", f"/{stream}/_refresh")
+            hits = rig.search.call("GET", f"/{stream}/_search?size=1000")["hits"]["hits"]
+            found = sorted(hit["_source"]["n"] for hit in hits)
+            assert found == list(range(numbers.stop)), (stream, found)
+
+    copy("first", range(100))
+    copy("replay", range(100, 120))
+    for stream in classes:
+        assert rig.search.call("POST", f"/{stream}/_rollover")["rolled_over"]
+    copy("replay", range(120, 140))
 
 
 def stream_of_days(rig):
@@ -225,7 +254,10 @@ def stream_of_days(rig):
 
 def enriched_replays(rig):
     """An ingest pipeline has changed the document that a replay meets."""
-    rig.search.call("PUT", "/_index_template/n", {"index_patterns": ["n-*"], "data_stream": {}})
+    # This server has no processors, so the test stores the pipeline's result itself.
+    rig.search.call("PUT", "/_ingest/pipeline/enrich", {"processors": []})
+    template = {"data_stream": {}, "template": {"settings": {"default_pipeline": "enrich"}}}
+    rig.search.call("PUT", "/_index_template/n", {"index_patterns": ["n-*"]} | template)
     value = {"@timestamp": 5, "event": {"kind": "a"}}
     stored = value | {"event": {"ingested": 6}}
     rig.search.call("PUT", "/n-app-rich/_create/rich%2B0%2B0", stored)
@@ -234,6 +266,7 @@ def enriched_replays(rig):
     rig.worker.put("rich", rig.config("rich", stream))
     rig.expect_committed("rich", 1)
     assert rig.search.documents("n-app-rich") == {"rich+0+0": stored}
+    rig.expect_ledger("rich", "assumed-replay")
 
 
 def json_upserts(rig):
@@ -325,6 +358,7 @@ def kills(rig):
 
 
 def connect_search(suite: Suite) -> None:
-    tests = [documents, mappings, bad_records, versions, data_streams, stream_of_days]
+    tests = [documents, mappings, bad_records, versions, data_streams]
+    tests += [keyed_streams, stream_of_days]
     tests += [cut_off, enriched_replays, json_upserts, partial_failure, busy_shards, outages, kills]
     run_tests(suite, "connect-search", lambda: SearchRig(suite), *tests)

@@ -1,6 +1,7 @@
 //! Sends operations to `_bulk` until each has an outcome.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, ErrorKind, Result};
@@ -37,6 +38,8 @@ pub(crate) enum Outcome {
     /// The document exists, or has a higher version.
     Conflict {
         version: Option<i64>,
+        /// The index that has the document. In a data stream, that is a backing index.
+        index: Arc<str>,
     },
 }
 
@@ -105,7 +108,8 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
         409 if kind == "version_conflict_engine_exception" => {
             // Search from the end, because the reason starts with the arbitrary document id.
             let version = reason.rsplit_once("current version [").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok());
-            Ok(Outcome::Conflict { version })
+            let index = error["index"].as_str().map_or_else(|| operation.address.0.clone(), Arc::from);
+            Ok(Outcome::Conflict { version, index })
         }
         400 if kind == "illegal_argument_exception" && INDEX_ERRORS.iter().any(|part| reason.contains(part)) => {
             Err(ConnectError::failed(message))

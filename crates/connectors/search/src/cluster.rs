@@ -18,6 +18,9 @@ use serde_json::Value;
 use crate::keys::PROXY;
 use crate::settings::Flavor;
 
+/// Bounds the size of a response to `_mget`.
+pub(crate) const DOCUMENTS_PER_READ: usize = 100;
+
 pub(crate) struct Cluster {
     client: Client,
     /// The node URLs. The first is the current node.

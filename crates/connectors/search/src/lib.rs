@@ -9,6 +9,7 @@
 
 mod bulk;
 mod cluster;
+mod data_stream;
 mod document;
 mod forms;
 mod index;

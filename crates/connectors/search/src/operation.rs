@@ -37,11 +37,13 @@ pub(crate) struct Operation {
     pub(crate) action: Action,
     /// The id is empty if the server chooses it.
     pub(crate) address: DocumentKey,
+    pub(crate) id_strategy: IdStrategy,
     pub(crate) version: Version,
     pub(crate) document: Vec<u8>,
     /// In an upsert, the JSON pointers of the columns whose type is JSON.
     pub(crate) json_columns: Vec<String>,
     pub(crate) origin: Origin,
+    pub(crate) timestamp: Option<i64>,
     /// The record's index in its `put`.
     pub(crate) place: usize,
 }
@@ -61,8 +63,7 @@ impl Operation {
         };
         let id = match ids {
             IdStrategy::Key => id_of_key(&record.key)?,
-            // Topics merged by a transform would have colliding offsets.
-            IdStrategy::Position => format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset),
+            IdStrategy::Position => id_of_position(origin),
             IdStrategy::ByServer => String::new(),
         };
         let version = match &settings.version_header {
@@ -76,12 +77,19 @@ impl Operation {
         Ok(Some(Operation {
             action,
             address: (index, id),
+            id_strategy: ids,
             version,
             document: Vec::new(),
             json_columns: Vec::new(),
             origin: origin.clone(),
+            timestamp: record.timestamp,
             place,
         }))
+    }
+
+    /// Returns the record's id in a data stream where another event has its configured id.
+    pub(crate) fn fallback_id(&self) -> String {
+        format!("{}+{}", id_of_position(&self.origin), self.timestamp.unwrap_or(-1))
     }
 
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
@@ -108,6 +116,11 @@ impl Operation {
             out.extend_from_slice(part);
         }
     }
+}
+
+/// Uses the original topic, because topics merged by a transform would have colliding offsets.
+fn id_of_position(origin: &Origin) -> String {
+    format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset)
 }
 
 fn id_of_key(data: &Data) -> Result<String> {

@@ -7,6 +7,8 @@
 //!
 //! The higher version may also come from a task that has taken over the partition. So a waiting
 //! operation is written only after a successful commit, which proves ownership.
+//!
+//! A data stream has no versions; see `data_stream` for its conflicts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::bulk::{self, Outcome};
 use crate::cluster::{Cluster, response_error};
+use crate::data_stream::{KeyOwners, find_new_events};
 use crate::document::{Writer, has_placeholder};
 use crate::forms::Encoding;
 use crate::index;
@@ -91,12 +94,21 @@ pub(crate) struct SearchTask {
     waiting: HashMap<DocumentKey, DeferredWrite>,
     /// When the first write was deferred, and the bytes deferred since.
     wait: Option<(Instant, usize)>,
+    key_owners: KeyOwners,
     progress: PutProgress,
 }
 
 impl SearchTask {
     pub(crate) fn new(settings: Settings, cluster: Cluster) -> SearchTask {
-        SearchTask { settings, cluster, indexes: HashMap::new(), waiting: HashMap::new(), wait: None, progress: PutProgress::default() }
+        SearchTask {
+            settings,
+            cluster,
+            indexes: HashMap::new(),
+            waiting: HashMap::new(),
+            wait: None,
+            key_owners: KeyOwners::default(),
+            progress: PutProgress::default(),
+        }
     }
 
     /// Ensures that the index exists, then adds the record's operation.
@@ -169,6 +181,24 @@ impl SearchTask {
         (outcomes, result)
     }
 
+    /// Writes the conflicting records that are not replays under their fallback ids.
+    async fn resolve_stream_conflicts(&mut self, operations: &[Operation], outcomes: &mut [Outcome]) -> Result<()> {
+        let new_events = find_new_events(&mut self.cluster, &mut self.key_owners, operations, outcomes).await?;
+        let mut fallbacks: Vec<Operation> = new_events.iter().map(|at| operations[*at].clone()).collect();
+        for operation in &mut fallbacks {
+            operation.address.1 = operation.fallback_id();
+        }
+
+        let (fallback_outcomes, result) = self.write(&fallbacks).await;
+        for (at, outcome) in new_events.into_iter().zip(fallback_outcomes) {
+            outcomes[at] = match outcome {
+                Outcome::Conflict { .. } => Outcome::Written,
+                other => other,
+            };
+        }
+        result
+    }
+
     fn defer_write(&mut self, mut operation: Operation, version: Option<i64>) -> Result<()> {
         let unknown = || ConnectError::failed(format!("the index {} reports a conflict without a version", operation.address.0));
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
@@ -195,7 +225,7 @@ impl SearchTask {
             match outcome {
                 Outcome::Pending => {}
                 Outcome::Written => _ = self.waiting.remove(&operation.address),
-                Outcome::Conflict { version } => self.defer_write(operation, version)?,
+                Outcome::Conflict { version, .. } => self.defer_write(operation, version)?,
                 // The mapping has changed meanwhile. The next task rejects the record.
                 Outcome::Malformed(message) => return Err(ConnectError::failed(message)),
             }
@@ -236,7 +266,14 @@ impl SinkTask for SearchTask {
             }
         }
         clear_removed_members(&mut self.cluster, &mut pending.operations).await?;
-        let (outcomes, mut result) = self.write(&pending.operations).await;
+
+        let (mut outcomes, mut result) = self.write(&pending.operations).await;
+        if self.settings.is_stream && self.settings.on_conflict.is_none() {
+            // Also after an error, so that a restart does not repeat the records before it.
+            let resolved = self.resolve_stream_conflicts(&pending.operations, &mut outcomes).await;
+            result = result.and(resolved);
+        }
+
         for (operation, outcome) in pending.operations.into_iter().zip(outcomes) {
             let (index, id) = &operation.address;
             let conflict = || ConnectError::data(format!("the document {} of {index} exists, or has a higher version", excerpt(id)));
@@ -255,15 +292,12 @@ impl SinkTask for SearchTask {
                     (done[operation.place], result) = (false, result.and(Err(ConnectError::failed(conflict()))))
                 }
                 (Outcome::Conflict { .. }, Some("report")) => rejections.push(Rejection { index: operation.place, error: conflict() }),
-                (Outcome::Conflict { version }, None) => match operation.version {
+                (Outcome::Conflict { version, .. }, None) => match operation.version {
                     Version::Offset(_) => self.defer_write(operation, version)?,
-                    // Documents cannot be compared, because an ingest pipeline may change them.
-                    Version::None => {
-                        let problem = "a record was skipped as a replay, because the data stream has a document with its id";
-                        let suggested_fix = "after a crash, clear this entry; if keys repeat, set key.ignore=true; \
-                                             if the topic was recreated, use another data stream";
-                        context.record(&Discrepancy::new("assumed-replay", index, problem, suggested_fix), &operation.origin);
-                    }
+                    // An error has interrupted `resolve_stream_conflicts`.
+                    Version::None if self.settings.is_stream => done[operation.place] = false,
+                    // Only a time series index does this, because it derives ids from the contents.
+                    Version::None => skip("give each event its own time or dimensions"),
                     // According to the user-supplied version, the record is outdated.
                     Version::Header(_) => skip("raise the version in external.version.header with each change"),
                 },

@@ -9,11 +9,8 @@ use hyper::Method;
 use ottla_connect_api::Result;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, DOCUMENTS_PER_READ};
 use crate::operation::Operation;
-
-/// Bounds the size of a response.
-const DOCUMENTS_PER_READ: usize = 100;
 
 /// Inserts an update that clears JSON columns before each upsert that needs it.
 pub(crate) async fn clear_removed_members(cluster: &mut Cluster, operations: &mut Vec<Operation>) -> Result<()> {
