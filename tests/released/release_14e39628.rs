@@ -21,7 +21,7 @@ use super::{OPENINGS, copy_of, output_of};
 mod program;
 
 /// Retries a command until it succeeds with output that satisfies `holds`. Returns the output.
-async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
+pub(super) async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
     let mut text = None;
     wait_until_async(line, async || {
         let output = call(line).output().await;
@@ -32,7 +32,7 @@ async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
     text.expect("checked")
 }
 
-fn on(node: &Broker, words: &str) -> String {
+pub(super) fn on(node: &Broker, words: &str) -> String {
     format!("ottla {words} --bootstrap-server {}", node.address)
 }
 
@@ -43,11 +43,11 @@ fn serve_command(folder: &Path, options: &str) -> Command {
     serve
 }
 
-fn serve(folder: &Path, options: &str) -> Broker {
+pub(super) fn serve(folder: &Path, options: &str) -> Broker {
     Broker::start_command(&mut serve_command(folder, options))
 }
 
-async fn assert_has(node: &Broker, topic: &str, numbers: impl Iterator<Item = i32>) {
+pub(super) async fn assert_has(node: &Broker, topic: &str, numbers: impl Iterator<Item = i32>) {
     let read = output_of(&on(node, &format!("consume {topic}"))).await;
     assert_eq!(Vec::from_iter(read.lines().map(|value| value.parse::<i32>().expect("a number"))), Vec::from_iter(numbers), "{topic}");
 }

@@ -19,16 +19,17 @@ use super::{OPENINGS, copy_of, stored};
 const SERVICES: [&str; 3] = ["schema-registry", "connect", "sql"];
 
 /// A node with its services. Dropping it closes their stdin, which stops them.
-struct Node<'a> {
+pub(super) struct Node<'a> {
     child: Child,
     folder: &'a Path,
     /// Service URLs by name, parsed from the `NAME ready on URL` lines.
-    urls: BTreeMap<String, String>,
+    pub(super) urls: BTreeMap<String, String>,
 }
 
 impl Node<'_> {
-    fn start(folder: &Path) -> Node<'_> {
-        let mut serve = command(&["server.properties", "--data", "data", "--listen", "127.0.0.1:0", "--until-stdin-ends"]);
+    pub(super) fn start(folder: &Path) -> Node<'_> {
+        let mut serve = command(&["--data", "data", "--listen", "127.0.0.1:0", "--until-stdin-ends"]);
+        serve.args(folder.join("server.properties").exists().then_some("server.properties"));
         serve.args(["--with", &SERVICES.map(|name| format!("{name}=127.0.0.1:0")).join(",")]);
         serve.args(std::fs::read_to_string(folder.join("services.options")).expect("text").lines());
         let mut child = serve.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
@@ -42,7 +43,7 @@ impl Node<'_> {
         Node { child, folder, urls }
     }
 
-    fn stop(mut self) {
+    pub(super) fn stop(mut self) {
         // `wait` closes stdin first, which stops the node.
         assert_eq!(self.child.wait().expect("it ends").code(), Some(0));
     }
@@ -50,7 +51,7 @@ impl Node<'_> {
     /// Runs a shell command and compares its output with `expected`.
     fn run(&self, line: &str, expected: &str) -> Result<(), String> {
         let mut shell = Command::new("sh");
-        shell.args(["-c", line]).current_dir(self.folder).env_clear().env("HOME", self.folder);
+        shell.args(["-c", line]).current_dir(self.folder).env_clear().env("HOME", self.folder).env("TMPDIR", self.folder);
         shell.env("PATH", format!("{}:{}", programs::directory().display(), std::env::var("PATH").expect("a path")));
         let variables = ["KAFKA_SCHEMA_REGISTRY_URL", "KAFKA_CONNECT_URL", "KSQL_URL"];
         shell.envs(variables.into_iter().zip(SERVICES.map(|name| &self.urls[name])));
@@ -77,13 +78,13 @@ impl Node<'_> {
         if is_same { Ok(()) } else { Err(response) }
     }
 
-    fn play(&self, script: &str) {
+    pub(super) fn play(&self, script: &str) {
         let mut lines = script.split_inclusive('\n').filter(|line| !line.starts_with('#')).peekable();
         while let Some(line) = lines.next() {
             let expected: String = std::iter::from_fn(|| lines.next_if(|line| !line.starts_with(['$', '>']))).collect();
             let (mark, rest) = line.trim_end().split_once(' ').expect("a mark");
             let answer = || if mark.starts_with('$') { self.run(rest, &expected) } else { self.ask(rest, &expected) };
-            let difference = |found| format!("{line}a6ca858b answered:\n{expected}\nand now:\n{found}");
+            let difference = |found| format!("{line}the release answered:\n{expected}\nand now:\n{found}");
             if mark.ends_with('?') {
                 wait_until(std::fmt::from_fn(|f| f.write_str(&difference(answer().err().unwrap_or_default()))), || answer().is_ok());
             } else if let Err(found) = answer() {
