@@ -127,3 +127,35 @@ fn a_controller_is_healthy_without_the_others() {
     waiting.kill().and_then(|()| waiting.wait()).expect("ended");
     assert!(is_healthy && !container.is_healthy());
 }
+
+/// A launched container that is killed when it is dropped.
+struct Launched(std::process::Child);
+
+impl Drop for Launched {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn containers_that_formatted_themselves_wait_for_the_third_voter_also_after_a_restart() {
+    let containers = [1, 2, 3].map(Container::with_roles);
+    let voters: Vec<String> = containers.iter().zip(1..).map(|(container, id)| format!("{id}@{}", container.controller)).collect();
+    let containers = containers.map(|container| {
+        // Without the wait, the registration would time out before the notice.
+        container
+            .set("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters.join(","))
+            .with("KAFKA_LOG=warn KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS=1 KAFKA_BROKER_SESSION_TIMEOUT_MS=4000")
+    });
+    for _ in 0..2 {
+        let launched = [&containers[0], &containers[1]].map(|container| {
+            container.configure().expect("configured");
+            let log = container.dir.path().join("log");
+            let file = std::fs::File::create(&log).expect("created");
+            (Launched(container.launch().stderr(file).spawn().expect("started")), log)
+        });
+        for (_, log) in &launched {
+            wait_until("the notice", || std::fs::read_to_string(log).expect("read").contains("this node is empty and waits for node"));
+        }
+    }
+}

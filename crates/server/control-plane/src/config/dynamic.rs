@@ -472,6 +472,7 @@ pub(super) fn is_static(name: &str) -> bool {
         || super::scrub::CONFIG_NAMES.contains(&name)
         || ottla_controller::topic_policy::CONFIG_NAMES.contains(&name)
         || name == super::HANG_TIMEOUT
+        || name == super::BOOTSTRAP_TIMEOUT
         || name == ottla_security::internal::INITIAL_USERS_FILE
         || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
 }

@@ -75,6 +75,8 @@ const HANG_TIMEOUT: &str = "log.dir.hang.timeout.ms";
 /// Whether the controller connects to brokers to detect crashes early. Not in Kafka.
 #[doc(hidden)]
 pub const DEATH_WATCH_ENABLE: &str = "controller.death.watch.enable";
+/// How long an empty voter waits for the others before it starts a new cluster. Not in Kafka.
+pub(crate) const BOOTSTRAP_TIMEOUT: &str = "controller.quorum.bootstrap.timeout.ms";
 /// The timeout for a new client's first message on a secured listener. Not in Kafka.
 pub(crate) const FIRST_MESSAGE_TIMEOUT: &str = "connection.first.message.timeout.ms";
 
@@ -492,6 +494,15 @@ impl BrokerConfig {
         self.originals.get(DEATH_WATCH_ENABLE).is_none_or(|text| !text.trim().eq_ignore_ascii_case("false"))
     }
 
+    /// Returns `controller.quorum.bootstrap.timeout.ms` if it is set, with `u64::MAX` for no limit.
+    #[doc(hidden)]
+    pub fn bootstrap_timeout_ms(&self) -> Option<u64> {
+        match self.originals.get(BOOTSTRAP_TIMEOUT)?.trim() {
+            "-1" => Some(u64::MAX),
+            text => text.parse().ok(),
+        }
+    }
+
     /// Returns the listeners for clients and brokers.
     pub fn broker_listeners(&self) -> impl Iterator<Item = &Endpoint> {
         self.listeners.iter().filter(|endpoint| !self.controller_listener_names.contains(&endpoint.listener))
@@ -546,6 +557,9 @@ impl BrokerConfig {
             && !["true", "false"].iter().any(|valid| text.trim().eq_ignore_ascii_case(valid))
         {
             return Err(ConfigError::Config(format!("{DEATH_WATCH_ENABLE}={text}: expected true or false")));
+        }
+        if let (Some(text), None) = (self.originals.get(BOOTSTRAP_TIMEOUT), self.bootstrap_timeout_ms()) {
+            return Err(ConfigError::Config(format!("{BOOTSTRAP_TIMEOUT}={text}: expected milliseconds, or -1 for no limit")));
         }
         ScrubConfig::of(&self.originals)?;
         BackupConfig::from_properties(&self.originals)?;
@@ -654,7 +668,7 @@ fn is_non_secret_extension(name: &str) -> bool {
 /// Returns whether a config is known, or belongs to a plug-in that is rejected elsewhere.
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
-    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE, INITIAL_USERS_FILE].contains(&name)
+    [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE, BOOTSTRAP_TIMEOUT, INITIAL_USERS_FILE].contains(&name)
         || metrics::is_known(name)
         || schema_validation::is_known(name)
         || backup::CONFIG_NAMES.contains(&name)

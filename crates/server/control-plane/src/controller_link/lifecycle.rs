@@ -149,7 +149,7 @@ struct LifecycleTask {
 
 impl LifecycleTask {
     async fn run(mut self) {
-        let started = Instant::now();
+        let mut started = Instant::now();
         let (mut images, mut leader) = (self.metadata.subscribe(), self.controller.leader());
         let mut refusal = None;
         loop {
@@ -163,6 +163,11 @@ impl LifecycleTask {
                 match self.register().await {
                     Ok(()) if trigger.lacks_directories => self.options.heartbeat_interval,
                     Ok(()) => continue,
+                    // The wait for the other voters has its own time limit and its own message.
+                    Err(_) if self.controller.awaits_voters() => {
+                        started = Instant::now();
+                        REGISTRATION_BACKOFF
+                    }
                     // Only the initial registration times out. Re-registration retries
                     // indefinitely.
                     Err(code) if self.controller.broker_epoch() < 0 && started.elapsed() >= self.options.registration_timeout => {

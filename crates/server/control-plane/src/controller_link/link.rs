@@ -49,7 +49,8 @@ pub struct QuorumLeader {
     /// The leader's node id, or -1 if unknown.
     pub id: i32,
     pub epoch: i32,
-    /// The leader's first controller listener. `None` if the leader is unknown or this node.
+    /// The leader's first controller listener. `None` if the leader is unknown or this node, and
+    /// until a leader has responded to this node's first fetch.
     pub address: Option<(String, u16)>,
 }
 

@@ -1,14 +1,15 @@
 //! The handle for submitting requests to the controller.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::description::QuorumDescription;
+use super::history::History;
 use super::messages::RaftMessage;
 use super::metrics_recorder::{MetricsRecorder, QuorumMetrics};
 use super::snapshot_files::SnapshotFiles;
@@ -79,6 +80,9 @@ pub struct ControllerHandle {
     pub(super) link: ControllerLink,
     pub(super) failure: watch::Receiver<Option<String>>,
     pub(super) refused_leaders: Arc<AtomicU64>,
+    pub(super) awaits_voters: Arc<AtomicBool>,
+    /// Owned by the quorum thread, so that a handle does not keep the log's files open.
+    pub(super) history: Weak<History>,
     pub(super) measuring: Arc<MetricsRecorder>,
 }
 
@@ -405,6 +409,11 @@ impl ControllerHandle {
         self.failure.borrow().is_some()
     }
 
+    /// Returns whether this node is empty and waits to hear from the other voters.
+    pub(crate) fn awaits_voters(&self) -> bool {
+        self.awaits_voters.load(Ordering::Relaxed)
+    }
+
     /// Returns how many quorum leaders this node has rejected for lacking committed metadata.
     #[doc(hidden)]
     pub fn refused_leaders(&self) -> u64 {
@@ -466,6 +475,8 @@ impl ControllerHandle {
             link: ControllerLink::new(node_id, leader, connections, published_offset),
             failure: watch::channel(None).1,
             refused_leaders: Arc::default(),
+            awaits_voters: Arc::default(),
+            history: Weak::new(),
             measuring: Arc::default(),
         }
     }

@@ -121,7 +121,10 @@ pub(super) enum ResponseBody {
         number: u64,
         asked: FetchAsked,
         answer: Result<FetchAnswer, NoResponseReason>,
+        history_id: Option<i64>,
     },
+    /// The node at this address has another metadata history. Its response counts as lost.
+    OtherHistory(Address),
     /// A FetchSnapshot response (`None` if unreachable), tagged with the request's sequence number.
     SnapshotPart {
         number: u64,

@@ -34,6 +34,7 @@ mod description;
 mod event_log;
 mod feed;
 mod handle;
+mod history;
 mod messages;
 mod metadata_log;
 mod metrics_recorder;
@@ -55,6 +56,7 @@ use std::time::Duration;
 use self::active::{ControllerParameters, PeriodicTaskIntervals};
 pub use self::description::{QuorumDescription, ReplicaDescription};
 pub use self::handle::{ControllerHandle, QuorumLeader};
+use self::history::History;
 pub use self::messages::Address;
 #[doc(hidden)]
 pub use self::messages::QuorumEpochRequest;
@@ -258,6 +260,7 @@ pub struct Quorum {
     image: MetadataImage,
     timeouts: QuorumTimeouts,
     connections: Arc<NodeConnections>,
+    bootstrap_timeout_ms: u64,
     parts: OpenedQuorum,
 }
 
@@ -297,6 +300,13 @@ impl Quorum {
     #[doc(hidden)]
     pub fn set_user_store(&mut self, store: Option<Arc<UserStore>>) {
         self.parts.controller.user_store = store;
+    }
+
+    /// Sets how long this node, if it is an empty voter, waits for the others to say that they are
+    /// empty too. By default it does not wait.
+    #[doc(hidden)]
+    pub fn set_bootstrap_timeout_ms(&mut self, timeout_ms: u64) {
+        self.bootstrap_timeout_ms = timeout_ms;
     }
 
     /// Loads the metadata log and recovers it.
@@ -375,11 +385,18 @@ impl Quorum {
         engine.set_committed_offset(committed_offset.get());
         let registration = controller_registration(options.node_id, &options.controller_endpoint, &mut random);
 
+        // A controller writes its first record only after the log's first batch is committed.
+        let history = Arc::new(History::open(&metadata_dir, log.reader(), log_end.end_offset == 0)?);
+        if engine.committed_offset() > 0 || whole.loader.next().features.metadata_version.is_some() {
+            history.identify(&snapshots);
+        }
+
         Ok(Quorum {
             cluster_id: meta.cluster_id.clone(),
             image: whole.loader.next().clone(),
             timeouts: options.timeouts,
             connections: options.connections,
+            bootstrap_timeout_ms: 0,
             parts: OpenedQuorum {
                 node_id: options.node_id,
                 clock: options.clock,
@@ -387,6 +404,7 @@ impl Quorum {
                 engine,
                 log,
                 committed_offset,
+                history,
                 // Avoid double counting the records that the publisher thread will read again.
                 bytes_since_snapshot: if committed.next_offset() < read.end_offset { 0 } else { read.size_bytes },
                 metadata: committed,
@@ -483,6 +501,7 @@ impl Quorum {
         let sender = Arc::new(sender);
         let options = PeerOptions {
             cluster_id: self.cluster_id,
+            history: Arc::clone(&self.parts.history),
             local: self.parts.engine.local(),
             endpoint: self.parts.endpoint.clone(),
             request_timeout: Duration::from_millis(self.timeouts.request_timeout_ms),
@@ -493,6 +512,7 @@ impl Quorum {
         let peers = runtime.clone().map(|runtime| Peers::new(runtime, options, Arc::clone(&self.connections), Arc::downgrade(&sender)));
         let snapshots = self.parts.snapshots.clone();
         let mut thread = QuorumThread::new(self.parts, publishers, peers, Arc::downgrade(&sender));
+        thread.begin_bootstrap_wait(self.bootstrap_timeout_ms);
         if is_alone {
             thread.start_as_sole_voter(broker)?;
         }
@@ -505,6 +525,8 @@ impl Quorum {
             link: ControllerLink::new(thread.node_id, thread.leader.subscribe(), self.connections, thread.published_offset.clone()),
             failure: thread.failure.subscribe(),
             refused_leaders: Arc::clone(&thread.refused_leaders),
+            awaits_voters: Arc::clone(&thread.awaits_voters),
+            history: Arc::downgrade(&thread.history),
             measuring: Arc::clone(&thread.measuring),
         };
         let run = move || {

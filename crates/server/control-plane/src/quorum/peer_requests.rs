@@ -14,6 +14,7 @@ use ottla_log::raft::reconfiguration::VoterChange;
 use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::ReplicaKey;
 use ottla_log::storage::errors::StorageError;
+use ottla_wire::protocol::codec::TaggedFields;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::oneshot;
 
@@ -36,6 +37,18 @@ impl ControllerHandle {
     #[doc(hidden)]
     pub fn kraft_version(&self) -> i16 {
         self.kraft_version.load(Ordering::Relaxed)
+    }
+
+    /// Returns the tagged fields of the rejection if a request is from another metadata history.
+    #[doc(hidden)]
+    pub fn reject_other_history(&self, node_id: i32, request: &TaggedFields) -> Option<TaggedFields> {
+        self.history.upgrade()?.reject(node_id, request, self.clock.monotonic_ms())
+    }
+
+    /// Returns the tagged fields that name this node's metadata history in a response.
+    #[doc(hidden)]
+    pub fn history_fields(&self, request: &TaggedFields) -> TaggedFields {
+        self.history.upgrade().map(|history| history.response_fields(request)).unwrap_or_default()
     }
 
     /// Handles a Vote request. The vote is on disk when this returns.

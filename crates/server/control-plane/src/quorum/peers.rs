@@ -17,7 +17,7 @@ use ottla_log::raft::fetching::FetchAsked;
 use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint};
 use ottla_server_common::tasks::boxed;
-use ottla_wire::protocol::codec::{Message as _, Request};
+use ottla_wire::protocol::codec::{Message as _, Request, TaggedFields};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{UpdateRaftVoterRequest, VoteRequest};
 use tokio::runtime::Handle;
@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::handle::Message;
+use super::history::{self, History};
 use super::messages::{Address, NoResponseReason, PeerResponse, RaftMessage, ResponseBody};
 
 /// The first version of Vote that supports pre-votes (KIP-996).
@@ -33,6 +34,7 @@ const PRE_VOTE_VERSION: i16 = 2;
 /// The settings shared by all requests to peers.
 pub(super) struct PeerOptions {
     pub(super) cluster_id: String,
+    pub(super) history: Arc<History>,
     pub(super) local: ReplicaKey,
     /// This node's controller endpoint.
     pub(super) endpoint: VoterEndpoint,
@@ -112,14 +114,14 @@ impl Peers {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
             let request = raft_rpc::fetch_request(&line.options, &asked, high_watermark);
-            let response = line.exchange(Purpose::Metadata, (&host, port), &request).await;
+            let response = line.exchange(Purpose::Metadata, (&host, port), &request, |response| &response.unknown_tagged_fields).await;
+            let history_id = response.as_ref().ok().and_then(|response| history::id_in(&response.unknown_tagged_fields));
             let (leader, answer) = match response {
                 Ok(response) => raft_rpc::parse_fetch_response(response)
                     .map_or((None, Err(NoResponseReason::Lost)), |(leader, answer)| (leader, Ok(answer))),
-                Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoResponseReason::Refused)),
-                Err(_) => (None, Err(NoResponseReason::Lost)),
+                Err(reason) => (None, Err(reason)),
             };
-            line.tell(leader, ResponseBody::Fetch { number, asked, answer });
+            line.tell(leader, ResponseBody::Fetch { number, asked, answer, history_id });
         }));
     }
 
@@ -209,12 +211,14 @@ impl PeerChannel {
             ElectionRequest::Vote(asked) => self.ask_for_vote(to, (host, port), asked).await,
             ElectionRequest::Leading { epoch } => {
                 let request = raft_rpc::begin_quorum_epoch_request(&self.options, to, *epoch);
-                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(raft_rpc::parse_begin_epoch_response);
+                let response = self.exchange(Purpose::Votes, (host, port), &request, |response| &response.unknown_tagged_fields).await;
+                let answer = response.ok().and_then(raft_rpc::parse_begin_epoch_response);
                 answer.map(|(leader, answer)| (leader, ResponseBody::Announcement(answer)))
             }
             ElectionRequest::Resigned { epoch, successors } => {
                 let request = raft_rpc::end_quorum_epoch_request(&self.options, *epoch, successors);
-                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(raft_rpc::parse_end_epoch_response);
+                let response = self.exchange(Purpose::Votes, (host, port), &request, |response| &response.unknown_tagged_fields).await;
+                let answer = response.ok().and_then(raft_rpc::parse_end_epoch_response);
                 answer.map(|(leader, answer)| (leader, ResponseBody::Resignation(Some(answer))))
             }
         };
@@ -242,18 +246,48 @@ impl PeerChannel {
         }
         let request = raft_rpc::vote_request(&self.options, to, asked);
         let answered = connection.send_within(&request, self.options.request_timeout).await.map_err(NodeError::from);
+        if answered.as_ref().is_ok_and(|response| self.report_other_history((host, port), &response.unknown_tagged_fields)) {
+            return None;
+        }
         self.log_peer_failure::<VoteRequest>((host, port), &answered);
         raft_rpc::parse_vote_response(answered.ok()?).map(answer)
     }
 
     async fn call<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Option<R::Response> {
-        self.exchange(purpose, address, request).await.ok()
-    }
-
-    async fn exchange<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Result<R::Response, NodeError> {
         let answered = self.connections.call(purpose, address, request, self.options.request_timeout).await;
         self.log_peer_failure::<R>(address, &answered);
-        answered
+        answered.ok()
+    }
+
+    /// Sends a request that names this node's history, and discards a response from another one.
+    async fn exchange<R: Request>(
+        &self,
+        purpose: Purpose,
+        address: (&str, u16),
+        request: &R,
+        tagged_fields: fn(&R::Response) -> &TaggedFields,
+    ) -> Result<R::Response, NoResponseReason> {
+        let answered = self.connections.call(purpose, address, request, self.options.request_timeout).await;
+        if answered.as_ref().is_ok_and(|response| self.report_other_history(address, tagged_fields(response))) {
+            return Err(NoResponseReason::Lost);
+        }
+
+        self.log_peer_failure::<R>(address, &answered);
+        answered.map_err(|error| match error {
+            NodeError::Unreachable(failures) if failures.is_refused() => NoResponseReason::Refused,
+            _ => NoResponseReason::Lost,
+        })
+    }
+
+    /// Tells the quorum thread if a response is from another history, and returns whether it is.
+    fn report_other_history(&self, (host, port): (&str, u16), response: &TaggedFields) -> bool {
+        let differs = self.options.history.differs_from(response);
+        if differs {
+            let warning = format!("this node cannot work with the controller at {host}:{port}: it has another metadata history");
+            self.failing_peers.failed((host, port), warning);
+            self.tell(None, ResponseBody::OtherHistory((host.to_owned(), port)));
+        }
+        differs
     }
 
     /// Logs why requests to a reachable peer fail. Connection failures are logged elsewhere.

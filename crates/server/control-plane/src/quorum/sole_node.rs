@@ -66,6 +66,21 @@ fn other_quorum_error(dir: &Path) -> OtherNodes {
     }
 }
 
+/// Returns the error for a node whose `voters` have another metadata history.
+pub(super) fn other_history_error(voters: &BTreeSet<i32>, is_voter: bool) -> OtherNodes {
+    let nodes = format_nodes(voters);
+    let repair = match is_voter {
+        true => "move their log directories away, and start this node before them",
+        false => "and start a controller that still has the earlier metadata",
+    };
+    OtherNodes {
+        found: format!("found another metadata history on {nodes}: the cluster was started twice from empty directories under one ID"),
+        advice: format!(
+            "to keep this node's topics, stop all nodes of the other history, {repair}; to keep theirs, move this node's log directories away"
+        ),
+    }
+}
+
 /// Checks that the `quorum-state` file mentions no other node.
 pub(super) fn check_quorum_state(path: &Path, state: &QuorumState, voters: &[i32], node_id: i32) -> Result<(), OtherNodes> {
     let others = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
@@ -139,7 +154,7 @@ pub(super) fn check_brokers(dir: &Path, image: &MetadataImage, node_id: i32) -> 
 }
 
 /// Returns, for example, "node 1" or "nodes 1, 2, 3".
-fn format_nodes(ids: &BTreeSet<i32>) -> String {
+pub(super) fn format_nodes(ids: &BTreeSet<i32>) -> String {
     let list = ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
     if ids.len() == 1 { format!("node {list}") } else { format!("nodes {list}") }
 }

@@ -12,13 +12,15 @@
 
 mod activation;
 mod answering;
+mod bootstrap;
 mod following;
 mod refusing;
 mod search;
 mod upgrade;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -45,6 +47,7 @@ use ottla_wire::protocol::messages::*;
 use tokio::sync::{oneshot, watch};
 
 use self::answering::WaitingFetch;
+use self::bootstrap::BootstrapWait;
 use self::following::FetchState;
 use super::active::{CommittedWork, ControllerParameters, ControllerState};
 use super::committed_offset::CommittedOffset;
@@ -52,6 +55,7 @@ use super::description::QuorumDescription;
 use super::event_log::QuorumEventLog;
 use super::feed::{CommitNotification, MetadataFeed, WaitingResponse};
 use super::handle::{Message, QuorumLeader};
+use super::history::History;
 use super::messages::{Address, RaftMessage};
 use super::metadata_log::MetadataLog;
 use super::metrics_recorder::MetricsRecorder;
@@ -90,6 +94,7 @@ pub(super) struct QuorumThread {
     engine: Engine,
     log: MetadataLog,
     committed_offset: CommittedOffset,
+    pub(super) history: Arc<History>,
     feed: FeedHandle,
     pub(super) published_offset: watch::Receiver<i64>,
     snapshots: SnapshotFiles,
@@ -128,6 +133,15 @@ pub(super) struct QuorumThread {
     rounds_without_leader: u64,
     /// The id and address of the last leader that a peer reported.
     named_leader: Option<(i32, Address)>,
+    /// Whether this process has led, or a leader has responded to one of its fetches.
+    has_reached_leader: bool,
+    /// The voters that turned out to have another history since this node last had a leader.
+    voters_of_other_history: BTreeSet<i32>,
+    bootstrap_wait: Option<BootstrapWait>,
+    /// Whether `bootstrap_wait` is set, for other threads.
+    pub(super) awaits_voters: Arc<AtomicBool>,
+    /// The monotonic time (ms) before which this node starts no election.
+    first_candidacy_ms: u64,
     fetching: FetchState,
     waiting_fetches: Vec<WaitingFetch>,
     /// The pending voter change: its record's offset and its response channel.
@@ -158,6 +172,7 @@ pub(super) struct OpenedQuorum {
     pub(super) engine: Engine,
     pub(super) log: MetadataLog,
     pub(super) committed_offset: CommittedOffset,
+    pub(super) history: Arc<History>,
     /// The metadata built from committed records only.
     pub(super) metadata: RecoveredMetadata,
     pub(super) snapshots: SnapshotFiles,
@@ -204,6 +219,7 @@ impl QuorumThread {
             engine: parts.engine,
             log: parts.log,
             committed_offset: parts.committed_offset,
+            history: parts.history,
             feed: FeedHandle::Starting(Box::new(feed)),
             published_offset,
             snapshots: parts.snapshots,
@@ -229,6 +245,11 @@ impl QuorumThread {
             next_vote_check_ms: now,
             rounds_without_leader: 0,
             named_leader: None,
+            has_reached_leader: false,
+            voters_of_other_history: BTreeSet::new(),
+            bootstrap_wait: None,
+            awaits_voters: Arc::default(),
+            first_candidacy_ms: 0,
             fetching: FetchState::default(),
             waiting_fetches: Vec::new(),
             voter_change: None,
@@ -444,7 +465,7 @@ impl QuorumThread {
     }
 
     fn next_deadline_ms(&self) -> u64 {
-        let mut deadline = self.next_cleaning_ms.min(self.engine.next_deadline_ms().unwrap_or(u64::MAX)).min(self.next_fetch_deadline_ms());
+        let mut deadline = self.next_cleaning_ms.min(self.next_election_deadline_ms()).min(self.next_fetch_deadline_ms());
         if let ControllerState::Active(active) = &self.controlling
             && self.closing.is_none()
         {
@@ -464,7 +485,10 @@ impl QuorumThread {
     }
 
     fn tick(&mut self) -> Result<(), QuorumError> {
-        self.handle(Event::Tick)?;
+        self.advance_bootstrap_wait();
+        if self.may_tick_engine() {
+            self.handle(Event::Tick)?;
+        }
         let now = self.clock.monotonic_ms();
         self.load_image_on_timeout(now)?;
         let has_followers = self.has_followers();
@@ -475,6 +499,7 @@ impl QuorumThread {
         }
         if now >= self.next_cleaning_ms {
             self.next_cleaning_ms = now + CLEANING_INTERVAL_MS;
+            self.history.store()?;
             cleaning::delete_old_snapshots(&self.policy, &self.snapshots, &mut self.log, self.clock.now_ms())?;
             self.log.remove_deleted_files()?;
             self.refresh_snapshot_range()?;
@@ -544,14 +569,19 @@ impl QuorumThread {
                 Command::BecameLeader { epoch, epoch_start_offset } => {
                     let cause = self.event_log.cause_of_election(self.node_id);
                     tracing::info!(cause = cause.as_str(), epoch, epoch_start_offset, "leading the metadata quorum");
-                    self.rounds_without_leader = 0;
+                    self.note_working_leader();
                     self.controlling = ControllerState::Elected { epoch, epoch_start_offset, is_image_awaited: false };
                 }
                 Command::LostLeadership { epoch } => {
                     tracing::info!(epoch, "no longer leading the metadata quorum");
                     self.deactivate_controller(ErrorCode::NotController);
                 }
-                Command::HighWatermark(offset) => self.log.note_high_watermark(offset),
+                Command::HighWatermark(offset) => {
+                    self.log.note_high_watermark(offset);
+                    if offset > 0 {
+                        self.history.identify(&self.snapshots);
+                    }
+                }
                 Command::FetchSnapshot(id) => self.begin_snapshot(id)?,
                 Command::RequestVotes { epoch, pre_vote, log_end } => {
                     self.rounds_without_leader += u64::from(pre_vote);
@@ -572,6 +602,13 @@ impl QuorumThread {
             }
         }
         Ok(())
+    }
+
+    /// Records that this node was elected, or has fetched from the leader.
+    fn note_working_leader(&mut self) {
+        self.rounds_without_leader = 0;
+        self.has_reached_leader = true;
+        self.voters_of_other_history.clear();
     }
 
     /// Returns the address of a voter, or of the leader that a peer reported.
@@ -659,7 +696,8 @@ impl QuorumThread {
         self.kraft_version.store(self.engine.voters().kraft_version(), Ordering::Relaxed);
         // Report no leader after resigning, although the epoch's leader id is unchanged.
         let id = self.engine.leader_id().filter(|_| !matches!(self.engine.state(), EpochState::Resigned { .. }));
-        let address = id.filter(|&id| id != self.node_id).and_then(|id| self.address_of(id));
+        // The stored leader may now be of another history, where the broker must not register.
+        let address = id.filter(|&id| id != self.node_id && self.has_reached_leader).and_then(|id| self.address_of(id));
         let leader = QuorumLeader { id: id.unwrap_or(-1), epoch: self.engine.epoch(), address };
         self.leader.send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
     }

@@ -18,6 +18,17 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BeginQuor
         return refused(ErrorCode::InconsistentClusterId);
     }
     let Some(partition) = metadata_partition!(request) else { return refused(ErrorCode::InvalidRequest) };
+    if let Some(unknown_tagged_fields) = node.controller.reject_other_history(partition.leader_id, &request.unknown_tagged_fields) {
+        // A sole voter must see the request, which tells it that it was formatted by mistake.
+        let is_sole_voter = node
+            .controller
+            .describe_quorum()
+            .await
+            .is_some_and(|quorum| quorum.voters.len() == 1 && quorum.voters.get(node.node_id()).is_some());
+        if !is_sole_voter {
+            return BeginQuorumEpochResponse { unknown_tagged_fields, ..refused(ErrorCode::InconsistentClusterId) };
+        }
+    }
     let announcement = QuorumEpochRequest {
         leader_id: partition.leader_id,
         epoch: partition.leader_epoch,
@@ -32,6 +43,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BeginQuor
     BeginQuorumEpochResponse {
         topics: vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() }],
         node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        unknown_tagged_fields: node.controller.history_fields(&request.unknown_tagged_fields),
         ..Default::default()
     }
 }

@@ -19,6 +19,9 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EndQuorum
         return refused(ErrorCode::InconsistentClusterId);
     }
     let Some(partition) = metadata_partition!(request) else { return refused(ErrorCode::InvalidRequest) };
+    if let Some(unknown_tagged_fields) = node.controller.reject_other_history(partition.leader_id, &request.unknown_tagged_fields) {
+        return EndQuorumEpochResponse { unknown_tagged_fields, ..refused(ErrorCode::InconsistentClusterId) };
+    }
     let announcement = QuorumEpochRequest {
         leader_id: partition.leader_id,
         epoch: partition.leader_epoch,
@@ -42,6 +45,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EndQuorum
     EndQuorumEpochResponse {
         topics: vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() }],
         node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        unknown_tagged_fields: node.controller.history_fields(&request.unknown_tagged_fields),
         ..Default::default()
     }
 }

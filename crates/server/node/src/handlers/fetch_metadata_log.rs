@@ -34,6 +34,9 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchRequ
     let Some(partition) = partition(&request, ctx.api_version) else { return refused(ErrorCode::InvalidRequest) };
     let replica_id = if ctx.api_version >= 15 { request.replica_state.replica_id } else { request.replica_id };
     let Ok(max_wait_ms) = u64::try_from(request.max_wait_ms) else { return refused(ErrorCode::InvalidRequest) };
+    if let Some(unknown_tagged_fields) = node.controller.reject_other_history(replica_id, &request.unknown_tagged_fields) {
+        return FetchResponse { unknown_tagged_fields, ..refused(ErrorCode::InconsistentClusterId) };
+    }
     let asked = FetchAsked {
         from: ReplicaKey { id: replica_id, directory_id: partition.replica_directory_id },
         epoch: partition.current_leader_epoch,
@@ -73,7 +76,8 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchRequ
         ..Default::default()
     };
     let node_endpoints = leader_endpoint!(NodeEndpoint, ctx, since 16, leader_id, answered.leader_address);
-    FetchResponse { responses: vec![topic], node_endpoints, ..Default::default() }
+    let unknown_tagged_fields = node.controller.history_fields(&request.unknown_tagged_fields);
+    FetchResponse { responses: vec![topic], node_endpoints, unknown_tagged_fields, ..Default::default() }
 }
 
 /// Returns the requested partition if the request is for exactly the metadata partition.

@@ -19,6 +19,9 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: VoteReque
         return refused(ErrorCode::InconsistentClusterId);
     }
     let Some(partition) = metadata_partition!(request) else { return refused(ErrorCode::InvalidRequest) };
+    if let Some(unknown_tagged_fields) = node.controller.reject_other_history(partition.replica_id, &request.unknown_tagged_fields) {
+        return VoteResponse { unknown_tagged_fields, ..refused(ErrorCode::InconsistentClusterId) };
+    }
     let asked = VoteAsked {
         epoch: partition.replica_epoch,
         candidate: ReplicaKey { id: partition.replica_id, directory_id: partition.replica_directory_id },
@@ -38,6 +41,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: VoteReque
     VoteResponse {
         topics: vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() }],
         node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        unknown_tagged_fields: node.controller.history_fields(&request.unknown_tagged_fields),
         ..Default::default()
     }
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
 use ottla_control_plane::config::{BrokerConfig, Endpoint};
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
 use ottla_wire::internal::Collect;
 
 use super::parts::server_address;
@@ -12,6 +14,11 @@ use crate::net::host_name;
 
 /// The default controller port, as in Kafka's examples.
 const DEFAULT_CONTROLLER_PORT: u16 = 9093;
+
+/// The file in `metadata.log.dir` that says that no operator formatted it. Apache Kafka ignores it.
+const SELF_FORMATTED_FILE: &str = "self-formatted";
+/// The default of `controller.quorum.bootstrap.timeout.ms` on a node that has that file.
+const SELF_FORMATTED_TIMEOUT_MS: u64 = 30_000;
 
 /// The error for a node that cannot run standalone because its config refers to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +49,19 @@ pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), Oth
         return Err(OtherNodes::NoRoles(found));
     }
     Ok(())
+}
+
+/// Records that the node formats itself. Call it first, so that a crash cannot leave a formatted
+/// directory without the record.
+pub(super) fn mark_self_formatted(config: &BrokerConfig) -> Result<(), StorageError> {
+    fs::create_dir_all(&config.metadata_log_dir)?;
+    fs::write_atomically(&config.metadata_log_dir.join(SELF_FORMATTED_FILE), b"")
+}
+
+/// Returns how long this node, if it is an empty voter, waits for the other voters.
+pub(super) fn bootstrap_timeout_ms(config: &BrokerConfig) -> u64 {
+    let is_self_formatted = fs::exists(&config.metadata_log_dir.join(SELF_FORMATTED_FILE));
+    config.bootstrap_timeout_ms().unwrap_or(if is_self_formatted { SELF_FORMATTED_TIMEOUT_MS } else { 0 })
 }
 
 /// Returns the config that refers to other nodes, and the matching `kafka-storage format` options.

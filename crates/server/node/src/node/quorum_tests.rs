@@ -1,5 +1,6 @@
 //! Tests of in-process quorums over loopback: elections, lagging followers, uncommitted records.
 
+mod empty_voters;
 mod faults;
 mod upgrade;
 
@@ -18,7 +19,7 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::raft::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use ottla_server_common::request_context::{ListenerKind, Peer, Principal};
-use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
@@ -96,25 +97,32 @@ impl Cluster {
         for _ in 0..voters + observers {
             ports.push(ForwardingPort::open().await);
         }
+        let nodes = ports.iter().map(|_| None).collect();
+        let cluster = Cluster { dir, ports, voters, nodes, properties: properties.to_vec() };
+        (0..voters + observers).for_each(|index| cluster.format_initial_node(index));
+        cluster
+    }
+
+    fn format_initial_node(&self, index: usize) {
         let directory_id = |index: usize| Uuid::from_u128(1000 + index as u128);
         let voter = |index: usize| Voter {
             key: ReplicaKey { id: index as i32 + 1, directory_id: directory_id(index) },
-            endpoints: vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: ports[index].number }],
+            endpoints: vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: self.ports[index].number }],
             kraft_versions: (0, 1),
         };
-        let is_static = properties.contains(&STATIC);
-        for index in 0..ports.len() {
-            let voters = (index < voters && !is_static).then(|| VoterSet::new((0..voters).map(voter)));
-            format_node(dir.path(), index, directory_id(index), voters);
-        }
-        let nodes = ports.iter().map(|_| None).collect();
-        Cluster { dir, ports, voters, nodes, properties: properties.to_vec() }
+        let is_static = self.properties.contains(&STATIC);
+        let voters = (index < self.voters && !is_static).then(|| VoterSet::new((0..self.voters).map(voter)));
+        format_node(self.dir.path(), index, directory_id(index), voters);
     }
 
     async fn start(voters: usize, observers: usize, properties: &[(&'static str, &'static str)]) -> Cluster {
         let mut cluster = Cluster::format(voters, observers, properties).await;
         (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index));
         cluster
+    }
+
+    fn node(&self, index: usize) -> &Arc<Node> {
+        self.nodes[index].as_ref().expect("it runs")
     }
 
     fn path(&self, index: usize) -> PathBuf {
@@ -133,6 +141,10 @@ impl Cluster {
     }
 
     fn open(&self, index: usize) -> Result<(NodeParts, Quorum), QuorumError> {
+        self.open_with_clock(index, SystemClock::shared())
+    }
+
+    fn open_with_clock(&self, index: usize, clock: Arc<dyn Clock>) -> Result<(NodeParts, Quorum), QuorumError> {
         let is_voter = index < self.voters;
         let port = self.ports[index].number;
         let servers: Vec<String> = self.ports[..self.voters].iter().map(|port| format!("127.0.0.1:{}", port.number)).collect();
@@ -154,12 +166,13 @@ impl Cluster {
         properties.extend(self.properties.iter().filter(|&property| *property != STATIC).map(|&(name, value)| (name, value.to_owned())));
         let properties = properties.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
         let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
-        let clock = SystemClock::shared();
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
         let parts = NodeParts::new(dynamic_config, clock);
         let options = parts.quorum_options(Random::from_entropy());
         let log_config = MetadataLogConfig { segment_bytes: 2000, ..options.log_config };
-        Ok((parts, Quorum::open(QuorumOptions { joins_others: true, log_config, ..options })?))
+        let mut quorum = Quorum::open(QuorumOptions { joins_others: true, log_config, ..options })?;
+        quorum.set_bootstrap_timeout_ms(super::bootstrap_check::bootstrap_timeout_ms(&config));
+        Ok((parts, quorum))
     }
 
     /// Shuts a node down gracefully.

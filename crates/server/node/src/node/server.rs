@@ -120,6 +120,7 @@ impl Server {
         let mut quorum = Quorum::open_with_log_dirs(quorum, &config.log_dirs)?;
         quorum.set_topic_policy(Arc::clone(&config.topic_policy));
         quorum.set_user_store(user_store.clone());
+        quorum.set_bootstrap_timeout_ms(bootstrap_check::bootstrap_timeout_ms(&config));
         let image = quorum.image();
         config.topic_policy.warn_of_unmatched_patterns(image);
         before_ports(&config, image).map_err(StartError::Config)?;
@@ -190,8 +191,13 @@ impl Server {
             let replicas = Arc::clone(broker.replicas());
             let started = tokio::select! {
                 biased;
-                started = broker.start(Arc::clone(&server.node), for_brokers, admissions, server.hung_disks.given_up(), topics) => Ok(started?),
-                stopped = stop => Err(stopped),
+                started = broker.start(Arc::clone(&server.node), for_brokers, admissions, server.hung_disks.given_up(), topics) => match started {
+                    // Close the logs, or the next start would count as unclean, and this broker's
+                    // replicas as incomplete.
+                    Err(error) if server.node.controller.has_failed() && server.node.controller.broker_epoch() < 0 => Err(Err(error)),
+                    started => Ok(started?),
+                },
+                stopped = stop => Err(Ok(stopped)),
             };
             match started {
                 Ok(mut role) => {
@@ -204,7 +210,7 @@ impl Server {
                     server.hung_disks.begin_shutdown();
                     server.hung_disks.await_unless_hung(None, replicas.stop_fetching()).await;
                     server.shutdown().await;
-                    return Ok(Err(stopped));
+                    return stopped.map(Err);
                 }
             }
         }

@@ -80,7 +80,12 @@ pub(super) fn vote_request(options: &PeerOptions, to: ReplicaKey, asked: &VoteAs
         ..Default::default()
     };
     let topic = vote_request::TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() };
-    VoteRequest { cluster_id: Some(options.cluster_id.clone()), voter_id: to.id, topics: vec![topic], ..Default::default() }
+    VoteRequest {
+        cluster_id: Some(options.cluster_id.clone()),
+        voter_id: to.id,
+        topics: vec![topic],
+        unknown_tagged_fields: options.history.fields(),
+    }
 }
 
 pub(super) fn parse_vote_response(response: VoteResponse) -> Option<(Leader, VoteAnswer)> {
@@ -113,7 +118,7 @@ pub(super) fn begin_quorum_epoch_request(options: &PeerOptions, to: ReplicaKey, 
         voter_id: to.id,
         topics: vec![topic],
         leader_endpoints: vec![endpoint],
-        ..Default::default()
+        unknown_tagged_fields: options.history.fields(),
     }
 }
 
@@ -141,7 +146,7 @@ pub(super) fn end_quorum_epoch_request(options: &PeerOptions, epoch: i32, succes
         cluster_id: Some(options.cluster_id.clone()),
         topics: vec![topic],
         leader_endpoints: vec![endpoint],
-        ..Default::default()
+        unknown_tagged_fields: options.history.fields(),
     }
 }
 
@@ -170,6 +175,7 @@ pub(super) fn fetch_request(options: &PeerOptions, asked: &FetchAsked, high_wate
         max_wait_ms: FETCH_MAX_WAIT_MS,
         max_bytes: options.fetch_max_bytes,
         topics: vec![topic],
+        unknown_tagged_fields: options.history.fields(),
         ..Default::default()
     }
 }

@@ -28,6 +28,14 @@ impl QuorumThread {
     pub(super) fn answer(&mut self, request: PeerRequest) -> Result<(), QuorumError> {
         match request {
             PeerRequest::Vote { asked, reply } => {
+                let is_empty = asked.log_end.end_offset == 0;
+                self.note_peer_log(asked.candidate.id, is_empty);
+                if is_empty && !asked.pre_vote && self.bootstrap_wait.is_some() {
+                    // Without a reply the candidate gets BROKER_NOT_AVAILABLE and asks again. A
+                    // denial would cost it an election timeout, although the wait may end at once.
+                    return Ok(());
+                }
+
                 let (answer, commands) = self.engine.vote(asked, self.clock.monotonic_ms());
                 self.execute_commands(commands)?;
                 if let Some(state) = self.unwritten_state.take() {
@@ -36,6 +44,7 @@ impl QuorumThread {
                 self.reply(reply, answer.leader_id, answer);
             }
             PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply } => {
+                self.note_peer_log(asked.from.id, asked.fetch_offset == 0);
                 let answer = self.read_for_fetch(asked)?;
                 if has_updates(&answer, high_watermark) || max_wait_ms == 0 {
                     self.reply(reply, answer.leader_id, answer);

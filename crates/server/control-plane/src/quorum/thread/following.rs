@@ -97,7 +97,13 @@ impl QuorumThread {
             self.named_leader = Some(leader);
         }
         match content {
-            ResponseBody::Vote { from, epoch, pre_vote, answer } => self.handle(Event::VoteAnswered { from, epoch, pre_vote, answer }),
+            ResponseBody::Vote { from, epoch, pre_vote, answer } => {
+                if pre_vote && answer.error == ErrorCode::None {
+                    self.note_peer_log(from, answer.granted);
+                }
+                self.handle(Event::VoteAnswered { from, epoch, pre_vote, answer })
+            }
+            ResponseBody::OtherHistory(address) => self.handle_other_history(&address),
             ResponseBody::Announcement(answer) => self.handle_leader_response(answer),
             ResponseBody::Resignation(answer) => {
                 if let Some(closing) = &mut self.closing {
@@ -110,7 +116,7 @@ impl QuorumThread {
                 Ok(())
             }
             ResponseBody::Fetch { number, .. } | ResponseBody::SnapshotPart { number, .. } if number != self.fetching.number => Ok(()),
-            ResponseBody::Fetch { asked, answer, .. } => self.take_fetched(&asked, answer),
+            ResponseBody::Fetch { asked, answer, history_id, .. } => self.take_fetched(&asked, answer, history_id),
             ResponseBody::SnapshotPart { part, .. } => self.handle_snapshot_chunk(part),
         }
     }
@@ -127,7 +133,12 @@ impl QuorumThread {
         self.fetching.next_ms = self.clock.monotonic_ms() + backoff_ms;
     }
 
-    fn take_fetched(&mut self, asked: &FetchAsked, answer: Result<FetchAnswer, NoResponseReason>) -> Result<(), QuorumError> {
+    fn take_fetched(
+        &mut self,
+        asked: &FetchAsked,
+        answer: Result<FetchAnswer, NoResponseReason>,
+        history_id: Option<i64>,
+    ) -> Result<(), QuorumError> {
         self.fetching.is_under_way = false;
         let answer = match answer {
             Ok(answer) => answer,
@@ -146,6 +157,8 @@ impl QuorumThread {
         let (has_failed, high_watermark) = (answer.error.is_error(), answer.high_watermark);
         self.fetching.search.record_response(has_failed);
         if has_failed {
+            // Let the broker try too, so that it fails with the same cause.
+            self.has_reached_leader |= matches!(answer.error, ErrorCode::InconsistentClusterId | ErrorCode::ClusterAuthorizationFailed);
             if answer.epoch < 0 && self.fetching.failures == 0 {
                 log_refusal(answer.error);
             }
@@ -159,7 +172,11 @@ impl QuorumThread {
                     self.fetch_failed();
                 } else if !has_failed {
                     self.fetching.failures = 0;
-                    self.rounds_without_leader = 0;
+                    self.note_working_leader();
+                    // A node with committed records may still reject the leader's snapshot.
+                    if let Some(id) = history_id.filter(|_| has_records || !self.history.is_known()) {
+                        self.history.adopt(id)?;
+                    }
                     self.measuring.on_leader_response(high_watermark);
                     self.first_image_offset = self.first_image_offset.or(high_watermark);
                     if has_records {

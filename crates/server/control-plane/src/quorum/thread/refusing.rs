@@ -1,5 +1,6 @@
 //! Handles a leader that lacks committed metadata, which only happens after controllers were
 //! reformatted or lost synced data. Apache Kafka exits, and follows it after a restart.
+//! Also stops a node whose quorum has another history (see `history.rs`).
 //!
 //! Invariant: rejecting a leader never modifies the local log or snapshots.
 
@@ -9,8 +10,9 @@ use ottla_log::metadata::record::MetadataRecord;
 use ottla_log::raft::snapshot::Snapshot;
 
 use super::QuorumThread;
-use crate::quorum::QuorumError;
+use crate::quorum::messages::Address;
 use crate::quorum::recovery::RecoveredMetadata;
+use crate::quorum::{QuorumError, sole_node};
 
 impl QuorumThread {
     /// Stops following the leader, and logs an error.
@@ -30,6 +32,22 @@ impl QuorumThread {
         self.execute_commands(commands)?;
         self.refused_leaders.fetch_add(1, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Notes that the node at `address` has another history. Fails once most voters have one,
+    /// because this node can then get no leader. A minority never stops the other nodes.
+    pub(super) fn handle_other_history(&mut self, address: &Address) -> Result<(), QuorumError> {
+        let Some(voters) = self.engine.voters().latest().filter(|_| !self.engine.is_leader()) else { return Ok(()) };
+        let sender = voters.iter().find(|voter| {
+            let is_listed = voter.endpoints.iter().any(|endpoint| endpoint.host == address.0 && endpoint.port == address.1);
+            is_listed || self.address_of(voter.key.id).as_ref() == Some(address)
+        });
+        self.voters_of_other_history.extend(sender.map(|voter| voter.key.id));
+
+        if self.voters_of_other_history.len() < voters.majority() {
+            return Ok(());
+        }
+        Err(sole_node::other_history_error(&self.voters_of_other_history, self.engine.is_voter()).into())
     }
 
     /// Returns whether a snapshot comes from a cluster that was bootstrapped again: it has none of

@@ -1,7 +1,8 @@
 //! Formats a container's new log directories by running `kafka-storage` with the right options.
 //!
 //! Invariant: a node whose config refers to other nodes joins them or fails to start. It never
-//! bootstraps its own cluster, which would cause a split brain.
+//! bootstraps its own cluster, which would cause a split brain. Voters start one together only
+//! after all have said that they are empty, or after `controller.quorum.bootstrap.timeout.ms`.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -91,6 +92,9 @@ pub(super) fn format_if_new(
             config.originals().iter().filter(|(name, _)| *name == "node.id" || directory_names::DIRECTORY_CONFIGS.contains(&name.as_str()));
         let own: Vec<String> = own.map(|(name, value)| format!("{name}={}\n", value.trim().replace('\\', r"\\"))).collect();
         storage.arg("--config").arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
+    }
+    if config.is_controller() && others.is_some() {
+        bootstrap_check::mark_self_formatted(config)?;
     }
     let status = storage.stdin(Stdio::null()).stdout(Stdio::null()).status().context("cannot run kafka-storage")?;
     if !status.success() {

@@ -15,10 +15,6 @@ use crate::node::full_disks;
 use crate::node::server::Server;
 
 impl Cluster {
-    fn node(&self, index: usize) -> &Arc<Node> {
-        self.nodes[index].as_ref().expect("it runs")
-    }
-
     /// Wipes and reformats a node's disk, like `kafka-storage format --standalone`.
     async fn format_standalone(&mut self, index: usize) {
         self.drop_node(index).await;
@@ -97,6 +93,8 @@ async fn a_broker_rejects_a_reformatted_quorum_and_keeps_its_metadata() {
             cluster.start_node(0);
             cluster.close(0).await;
         }
+        // With Apache Kafka or an earlier release as the controller, no history id shows the mistake.
+        std::fs::copy(log.join("history-id"), cluster.path(0).join("__cluster_metadata-0/history-id")).expect("copied");
         let usual = cluster.properties.clone();
         if has_snapshots {
             cluster.properties.extend([("metadata.log.max.record.bytes.between.snapshots", "1"), ("metadata.max.retention.bytes", "1")]);
