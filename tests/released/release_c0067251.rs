@@ -10,6 +10,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use test_support::broker::Broker;
 use test_support::call::call;
+use test_support::records::values;
 use test_support::wait::wait_until;
 
 use super::release_14e39628::{assert_has, await_output, on, serve};
@@ -116,6 +117,9 @@ async fn the_compacted_logs_of_c0067251_are_readable_from_every_offset() {
             for start in 0..=offsets[offsets.len() - 1] {
                 let expected = offsets.iter().copied().filter(|offset| *offset >= start);
                 assert_has(&node, &format!("{topic} --partition 0 --offset {start}"), expected).await;
+
+                // KafkaJS and kafka-go repeat a fetch forever if it returns no record.
+                assert!(!values(&node.connect().fetch(topic, 0, start.try_into().expect("an offset"))).is_empty(), "{topic} at {start}");
             }
         }
         assert_eq!(node.terminate(), Some(0));

@@ -3,7 +3,7 @@
 import itertools
 import random
 
-from .batches import MARKER_TIME, Batch
+from .batches import CONTROL, MARKER_TIME, Batch
 from .history import History, Topic
 from .wire import EARLIEST, LATEST, MAX_TIMESTAMP, Fetched
 
@@ -83,8 +83,13 @@ def fetch_past_empty_batches(theirs: History, topic: str, offset: int, max_bytes
             break
         fetched = following
 
-    kept = [batch for batch, after in itertools.pairwise(fetched.batches) if batch.records or after.records]
-    return fetched._replace(batches=kept + fetched.batches[-1:])
+    end = fetched.last_stable_offset if isolation else fetched.high_watermark
+    kept = []
+    for batch, after in itertools.zip_longest(fetched.batches, fetched.batches[1:]):
+        breaks_clients = batch.attributes & CONTROL or (after and not after.records)
+        if batch.records or batch.last_offset + 1 == end or not breaks_clients:
+            kept.append(batch)
+    return fetched._replace(batches=kept)
 
 
 def without_later_aborts(fetched: Fetched) -> Fetched:

@@ -66,7 +66,8 @@ def topics() -> list[Topic]:
         Topic("compressed", "compact", ("plain", "idempotent"), codec=GZIP),
         Topic("transactions", "compact", ("transactional",) * 3),
         Topic("tombstones", "compact", every_kind, delete_retention_ms=DAY_MS),
-        Topic("trimmed", "compact,delete", every_kind),
+        Topic("trimmed", "compact,delete", ("plain", "idempotent")),
+        Topic("trimmed-transactions", "compact,delete", every_kind),
         Topic("events", "delete", every_kind, retention_bytes=30_000),
     ]
 
@@ -99,7 +100,7 @@ class History:
             for _ in range(BATCHES_PER_ROUND):
                 self.write(topic)
             if "delete" in topic.policy:
-                self.connection.delete_records(topic.name, self.random.randint(0, previous_end))
+                self.trim(topic, self.random.randint(0, previous_end))
             self.wait_for_expiry(topic)
 
         if restart != "run":
@@ -160,6 +161,13 @@ class History:
         commits = self.random.random() < 0.6
         self.connection.write_marker(topic.name, producer.id, producer.epoch, commits)
         producer.is_in_transaction = False
+
+    def trim(self, topic: Topic, offset: int) -> None:
+        # Apache Kafka's cleaner ignores aborts below the log start. No client can read those batches,
+        # but they would change the segments' sizes, so this topic loses only whole segments.
+        if topic.has_transactions and "compact" in topic.policy:
+            offset = max((base for base in self.segments(topic) if base <= offset), default=0)
+        self.connection.delete_records(topic.name, offset)
 
     # The broker's own work
 

@@ -7,7 +7,7 @@ const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING });
 
 for (const position of positions) {
   const [topic, offset] = position.split(":");
-  const consumer = kafka.consumer({ groupId: position, maxWaitTimeInMs: 50 });
+  const consumer = kafka.consumer({ groupId: position, readUncommitted: true, maxWaitTimeInMs: 50 });
   await consumer.connect();
   await consumer.subscribe({ topic });
 
