@@ -33,6 +33,20 @@ pub fn reachability(cluster: &Cluster) -> Arc<Reachability> {
     cluster.reachability()
 }
 
+/// Returns a handle that asks this broker instead of any broker or the controller. If the broker
+/// becomes unreachable, it asks a bootstrap server.
+pub fn prefer_broker(cluster: &Cluster, broker_id: i32) -> Cluster {
+    cluster.prefer_broker(broker_id)
+}
+
+/// Adds the network's delay to a short time limit, so that the limit expires for an unresponsive
+/// broker but not for a distant one.
+pub fn with_latency_allowance(cluster: &Cluster, limit: Duration) -> Duration {
+    /// Enough to open two connections with TLS and SASL, and to join a group.
+    const ROUND_TRIPS: u32 = 30;
+    limit.saturating_add((cluster.round_trip() * ROUND_TRIPS).min(cluster.call_timeout()))
+}
+
 /// Connects to a node of `cluster` without retries, trying each of its resolved addresses.
 pub async fn connect(
     cluster: &Cluster,

@@ -33,6 +33,7 @@ impl Cluster {
         let metadata = self.metadata();
         let mut brokers: Vec<(BrokerRank, &Broker)> =
             metadata.brokers.values().map(|it| (self.inner.pool.rank_broker(it.id), it)).collect();
+        brokers.retain(|(_, broker)| self.preferred_broker.is_none_or(|id| id == broker.id));
         // Break ties randomly, so that clients spread over the brokers and none sticks to one that
         // cannot reach the controller.
         if brokers.len() > 1 {
@@ -173,7 +174,7 @@ impl Cluster {
     /// Returns a connection to the controller in the metadata, or to any broker if there is none.
     pub async fn controller(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
-        match metadata.controller_id.filter(|id| metadata.brokers.contains_key(id)) {
+        match metadata.controller_id.filter(|id| self.preferred_broker.is_none() && metadata.brokers.contains_key(id)) {
             Some(id) => self.connection(id, Use::General).await,
             None => self.any_connection().await,
         }
@@ -249,7 +250,7 @@ async fn reconnect_loop(inner: Weak<Inner>) {
         let mut failures = 0;
         loop {
             let Some(inner) = inner.upgrade() else { return };
-            let cluster = Cluster { inner, deadline: None, own: None };
+            let cluster = Cluster { inner, deadline: None, own: None, preferred_broker: None };
             if cluster.reconnect_all().await {
                 break;
             }

@@ -76,6 +76,8 @@ pub struct Cluster {
     deadline: Option<Instant>,
     /// A private connection pool that this handle and its clones use for one kind of request.
     own: Option<(Use, Arc<Pool>)>,
+    /// The broker that gets the requests that any broker could serve, while it is reachable.
+    preferred_broker: Option<i32>,
 }
 
 /// The endpoint types of DescribeCluster (KIP-919).
@@ -101,6 +103,8 @@ struct Inner {
     backoff: Backoff,
     metadata: RwLock<Arc<Metadata>>,
     brokers_fetched: Mutex<Instant>,
+    /// The duration of the fastest metadata request so far.
+    round_trip: Mutex<Option<Duration>>,
     refreshing: tokio::sync::Mutex<()>,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     /// The newest finalized feature levels that a broker has announced, and their epoch.
@@ -157,12 +161,14 @@ impl Cluster {
                     backoff: Backoff::for_retries(config),
                     metadata: RwLock::default(),
                     brokers_fetched: Mutex::new(Instant::now()),
+                    round_trip: Mutex::default(),
                     refreshing: tokio::sync::Mutex::default(),
                     coordinators: Mutex::default(),
                     features: Mutex::new((-1, HashMap::new())),
                 }),
                 deadline: None,
                 own: None,
+                preferred_broker: None,
             };
             match config.kind() {
                 _ if config.is_lazy_connect() => {}
@@ -198,6 +204,19 @@ impl Cluster {
     #[doc(hidden)]
     pub fn with_own_connections(&self, use_: Use, config: &ClientConfig, client_id: &str) -> Cluster {
         Cluster { own: Some((use_, Arc::new(Pool::new(config, client_id)))), ..self.clone() }
+    }
+
+    pub(crate) fn prefer_broker(&self, broker_id: i32) -> Cluster {
+        Cluster { preferred_broker: Some(broker_id), ..self.clone() }
+    }
+
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.inner.round_trip.lock().unwrap_or_default()
+    }
+
+    fn record_round_trip(&self, elapsed: Duration) {
+        let mut fastest = self.inner.round_trip.lock();
+        *fastest = Some(fastest.map_or(elapsed, |fastest| fastest.min(elapsed)));
     }
 
     /// Awaits `work` until the call's deadline.
@@ -263,12 +282,14 @@ impl Cluster {
             let _one_at_a_time = self.with_deadline(self.inner.refreshing.lock()).await?;
             self.rebootstrap_if_overdue();
             let connection = self.any_connection().await?;
+            let sent_at = Instant::now();
             let (response, version) = if self.inner.controllers {
                 (controllers(&connection, topics).await?, i16::MAX)
             } else {
                 let version = connection.version_of::<MetadataRequest>()?;
                 (connection.send(&metadata_request(topics, auto_create, version)).await?, version)
             };
+            self.record_round_trip(sent_at.elapsed());
             let code = ErrorCode::from_code(response.error_code);
             if code == ErrorCode::RebootstrapRequired && self.inner.rebootstrap_after.is_some() {
                 self.rebootstrap();
@@ -334,8 +355,11 @@ impl Cluster {
     async fn adopt(&self, response: &MetadataResponse, connection: Connection) {
         let port = connection.peer().port();
         let ip = connection.peer().ip();
-        let same =
+        let has_same_ip =
             |host: &str| host.parse().is_ok_and(|address: std::net::IpAddr| address == ip) || (host == "localhost" && ip.is_loopback());
+        // With a mapped address, the name does not say where the socket is connected.
+        let has_mappings = !self.inner.pool.credentials().address_map.0.is_empty();
+        let same = |host: &str| has_same_ip(host) || (!has_mappings && host.eq_ignore_ascii_case(connection.host()));
         let mut matching = response.brokers.iter().filter(|broker| broker.port == i32::from(port) && same(&broker.host));
         if let (Some(broker), None) = (matching.next(), matching.next())
             && self.inner.pool.credentials().address_map.get(&broker.host, broker.port).is_none()

@@ -173,6 +173,8 @@ struct State {
 
 /// The state that the handle and both tasks share.
 struct Shared {
+    /// The host name under which `peer` was reached.
+    host: String,
     peer: SocketAddr,
     options: ConnectionOptions,
     credentials: Credentials,
@@ -482,6 +484,10 @@ impl Connection {
         timeout(limit, Connection::set_up(credentials, host, address, options)).await.unwrap_or(Err(ConnectError::TimedOut(limit)))
     }
 
+    pub(crate) fn host(&self) -> &str {
+        &self.handle.shared.host
+    }
+
     async fn set_up(
         credentials: &Credentials,
         host: &str,
@@ -501,7 +507,8 @@ impl Connection {
             closed: None,
         };
         let (options, shutdown) = (options.clone(), watch::Sender::new(false));
-        let shared = Arc::new(Shared { peer, options, credentials: credentials.clone(), state: Mutex::new(state), shutdown });
+        let shared =
+            Arc::new(Shared { host: host.to_owned(), peer, options, credentials: credentials.clone(), state: Mutex::new(state), shutdown });
         let (outgoing, queue) = mpsc::unbounded_channel();
         tokio::spawn(read_frames(read_half, Arc::clone(&shared)));
         let mut writer = Writer { socket: write_half, shared: Arc::clone(&shared) };
