@@ -9,6 +9,7 @@
 //! Invariant: the tool commits only offsets of records that it has written to standard output; the
 //! group reads all other records again. Source: `ConsoleConsumer`.
 
+mod assignment;
 mod coordinator_records;
 pub mod decoding;
 pub mod deserializer;
@@ -118,25 +119,29 @@ async fn consume(
         Err(error) => return Err(error),
     };
     let (mut consumer, mut start) = (consumer, request.start);
+    let mut found = None;
     // Do not wait for the topic in compatibility mode: Kafka's tool joins the group first.
     if !(request.by_group && session.compat()) {
         let created = tokio::select! {
             created = waiting::wait_for_topic(session, request, &consumer, &finder) => created,
             ending = stop.wait() => Err(EndReason::Stopped(ending)),
         };
-        match created {
-            Ok(false) => {}
-            // The topic was created after the tool started, so all its records are new.
-            Ok(true) if request.by_group => consumer = consumer_from_earliest(session, request).await?,
-            Ok(true) if matches!(start, StartPosition::Configured | StartPosition::Latest) => start = StartPosition::Earliest,
-            Ok(true) => {}
+        let is_new;
+        (found, is_new) = match created {
+            Ok(outcome) => outcome,
             Err(end) => return report_outcome(session, request.systest_events, 0, end),
+        };
+        // If the topic was created after the tool started, all its records are new.
+        if is_new && request.by_group {
+            consumer = consumer_from_earliest(session, request).await?;
+        } else if is_new && matches!(start, StartPosition::Configured | StartPosition::Latest) {
+            start = StartPosition::Earliest;
         }
     }
     let _printing = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
     let mut reading = ReadLoop::new(session, request, start, (&consumer, &finder), &stop, decoding, search);
-    let mut end = reading.run(session, &mut writer).await;
+    let mut end = reading.run(session, &mut writer, found).await;
     if matches!(end, EndReason::Stopped(StopReason::Signal(130))) && session.terminals.stderr {
         // The terminal has printed ^C at the cursor. The next message should start on a new line.
         let _ = writeln!(session.err);

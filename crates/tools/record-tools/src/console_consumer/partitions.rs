@@ -8,6 +8,7 @@ use ottla_cli::exit::Failure;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::consumer::Consumer;
+use ottla_client::internal::with_latency_allowance;
 use ottla_client::producer::partition_for_key;
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::pattern::{Pattern, PatternError};
@@ -180,7 +181,7 @@ pub(super) async fn list_offsets<'a>(
 ) -> Result<Offsets, ClientError> {
     let specs = partitions.into_iter().map(|partition| (partition.clone(), place)).collect_map();
     let mut offsets = Offsets::default();
-    for (partition, listed) in consumer.available_offsets(&specs, LEADER_TIMEOUT).await {
+    for (partition, listed) in consumer.available_offsets(&specs, with_latency_allowance(consumer.cluster(), LEADER_TIMEOUT)).await {
         match listed {
             Ok(listed) => _ = offsets.known.insert(partition, listed.offset),
             Err(error) if error.recovery().is_retriable() || matches!(error, ClientError::TimedOut { .. }) => {
@@ -205,7 +206,7 @@ pub(super) async fn fetch_end_offsets(
 
 /// Returns for each partition an offset, at most its end, below which all records are older than
 /// `to`. Older records may also follow, because the broker's lookup includes aborted records and
-/// transaction markers, which carry the commit time.
+/// transaction markers, which carry the commit time. Omits partitions whose lookup failed.
 pub(super) async fn offsets_known_before_time(
     consumer: &Consumer,
     ends: &BTreeMap<TopicPartition, i64>,
@@ -214,8 +215,8 @@ pub(super) async fn offsets_known_before_time(
     let Some(to) = to else { return Ok(ends.clone()) };
     let found = list_offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to)).await?.known;
     // ListOffsets returns -1 if no record is at or after the timestamp.
-    let bound = |partition, end: i64| found.get(partition).filter(|offset| **offset >= 0).map_or(end, |offset| end.min(*offset));
-    Ok(ends.iter().map(|(partition, end)| (partition.clone(), bound(partition, *end))).collect_map())
+    let bound = |offset: i64, end: i64| if offset < 0 { end } else { end.min(offset) };
+    Ok(ends.iter().filter_map(|(partition, end)| Some((partition.clone(), bound(*found.get(partition)?, *end)))).collect_map())
 }
 
 /// Formats a partition list, such as `t-0, t-1 and 14 others`.

@@ -22,16 +22,16 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
+use super::assignment::AssignmentWatcher;
 use super::decoding::RecordDecoder;
 use super::formatter::FormatError;
 use super::in_pipe::UnreadOutput;
 use super::latest::LatestPerKey;
 use super::options::{ConsumerArgs, StartPosition};
-use super::partitions::{self, PartitionChoice, PartitionFinder};
+use super::partitions::{self, FoundPartitions, PartitionChoice, PartitionFinder};
 use super::printer::Printer;
 use super::search::Search;
 use super::stop::{StopReason, StopSignal};
-use super::waiting::IdleMember;
 use super::writer::Writer;
 use crate::to_print::{AS_BYTES, PrintableRecord};
 
@@ -94,9 +94,9 @@ pub(super) struct ReadLoop<'a> {
     unknown_ends: BTreeSet<TopicPartition>,
     /// Partitions that were read up to their end.
     reached: BTreeSet<TopicPartition>,
-    /// The number of consecutive checks in which this member had no assigned partitions.
-    unassigned_checks: u32,
-    idle_member: Option<IdleMember>,
+    assignment: AssignmentWatcher<'a>,
+    /// Whether a poll has returned records.
+    has_fetched: bool,
     began: Instant,
     /// When end offsets were last requested.
     asked: Instant,
@@ -115,7 +115,6 @@ impl<'a> ReadLoop<'a> {
         search: Search,
     ) -> ReadLoop<'a> {
         let now = Instant::now();
-        let watches = request.by_group && session.terminals.stderr && !session.compat() && !session.quiet();
         // A key with a schema can only be compared after decoding, which happens when it is printed.
         let only_key = search.key.as_ref().filter(|_| search.decoding.is_none()).map(|key| key.bytes.clone());
         ReadLoop {
@@ -134,8 +133,8 @@ impl<'a> ReadLoop<'a> {
             ends: None,
             unknown_ends: BTreeSet::new(),
             reached: BTreeSet::new(),
-            unassigned_checks: 0,
-            idle_member: watches.then(IdleMember::default),
+            assignment: AssignmentWatcher::new(consumer, request.config.string("group.id").unwrap_or_default()),
+            has_fetched: false,
             began: now,
             asked: now,
             idle_since: now,
@@ -143,9 +142,10 @@ impl<'a> ReadLoop<'a> {
         }
     }
 
-    /// Consumes until done, and returns why it stopped. May leave output in the buffer.
-    pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> EndReason {
-        let Err(end) = self.try_run(session, writer).await;
+    /// Consumes until done, and returns why it stopped. May leave output in the buffer. `found`
+    /// holds the partitions to read if the caller has just looked them up.
+    pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer, found: Option<FoundPartitions>) -> EndReason {
+        let Err(end) = self.try_run(session, writer, found).await;
         // After an incomplete read, any value that `--latest` has collected may be outdated.
         let end = match (end, self.latest.take()) {
             (EndReason::Done, Some(latest)) => self.print_latest(session, writer, latest).await.err().unwrap_or(EndReason::Done),
@@ -190,10 +190,15 @@ impl<'a> ReadLoop<'a> {
         is_watched && !self.has_explained && self.printer.count == 0 && self.ends.is_none() && !self.began_at_end()
     }
 
-    async fn try_run(&mut self, session: &mut Session, writer: &mut Writer) -> Result<Infallible, EndReason> {
+    async fn try_run(
+        &mut self,
+        session: &mut Session,
+        writer: &mut Writer,
+        found: Option<FoundPartitions>,
+    ) -> Result<Infallible, EndReason> {
         let stop = self.stop;
         tokio::select! {
-            started = self.begin(session) => started?,
+            started = self.begin(session, found) => started?,
             ending = stop.wait() => return Err(EndReason::Stopped(ending)),
         }
         self.idle_since = Instant::now();
@@ -218,6 +223,7 @@ impl<'a> ReadLoop<'a> {
                 }
             }
             self.idle_since = Instant::now();
+            self.has_fetched = true;
             self.notices.is_screen_empty = false;
             if self.request.by_group {
                 let bytes = self.printer.buffer.len();

@@ -87,6 +87,8 @@ pub(super) async fn last_records(
 /// Caps each end offset at the first record whose timestamp is at least `to`.
 pub(super) async fn clamp_ends_to_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPartition, i64>, to: i64) -> Result<(), EndReason> {
     let mut unsure = offsets_known_before_time(consumer, ends, Some(to)).await?;
+    // The caller reports the partitions whose end is unknown.
+    ends.retain(|partition, _| unsure.contains_key(partition));
     unsure.retain(|partition, offset| *offset < ends[partition]);
     consumer.assign(unsure.keys().cloned());
     unsure.iter().try_for_each(|(partition, offset)| consumer.seek(partition, *offset))?;

@@ -23,6 +23,7 @@ use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::Admin;
 use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::internal::with_latency_allowance;
 use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::suggest;
@@ -151,7 +152,12 @@ impl ReadLoop<'_> {
             if self.has_reached_limit() {
                 return Err(EndReason::Done);
             }
-            let left = self.request.timeout.map_or(MAX_POLL_WAIT, |timeout| timeout.saturating_sub(idle_since.elapsed()));
+            let mut timeout = self.request.timeout;
+            // The round trips before the first fetch do not show that the topic is idle.
+            if self.count == 0 && !session.compat() {
+                timeout = timeout.map(|timeout| with_latency_allowance(self.consumer.cluster(), timeout));
+            }
+            let left = timeout.map_or(MAX_POLL_WAIT, |timeout| timeout.saturating_sub(idle_since.elapsed()));
             if left.is_zero() {
                 return Err(EndReason::Idle);
             }

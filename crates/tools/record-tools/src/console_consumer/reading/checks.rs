@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
 use super::{EndReason, ReadLoop, leaderless_error, notices, now_ms};
-use crate::console_consumer::waiting::IdleMember;
+use crate::console_consumer::partitions::format_partitions;
 
 /// The idle time after which a search is assumed to have caught up.
 const CAUGHT_UP_IDLE_TIME: Duration = Duration::from_secs(2);
@@ -27,9 +29,6 @@ const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 impl ReadLoop<'_> {
     /// Runs the periodic checks while the consumer is idle.
     pub(super) async fn look(&mut self, session: &mut Session) -> Result<(), EndReason> {
-        if let Some(idle_member) = &mut self.idle_member {
-            idle_member.look(session, self.consumer).await;
-        }
         self.report_while_idle(session).await;
         if self.needs_search_hint() && self.idle_since.elapsed() >= CAUGHT_UP_IDLE_TIME {
             self.has_explained = true;
@@ -42,7 +41,7 @@ impl ReadLoop<'_> {
             let unknown_ends = std::mem::take(&mut self.unknown_ends);
             self.resolve_end_offsets(&unknown_ends).await?;
         }
-        self.check_end_offsets().await?;
+        self.check_end_offsets(session).await?;
         if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY_INTERVAL {
             self.discovered = Instant::now();
             // Ignore errors, since the next check retries.
@@ -60,7 +59,7 @@ impl ReadLoop<'_> {
     }
 
     /// Ends reading if every partition was read up to its end.
-    async fn check_end_offsets(&mut self) -> Result<(), EndReason> {
+    async fn check_end_offsets(&mut self, session: &mut Session) -> Result<(), EndReason> {
         let Some(ends) = &self.ends else { return Ok(()) };
         let assigned = self.consumer.assignment();
         for partition in &assigned {
@@ -75,32 +74,74 @@ impl ReadLoop<'_> {
                 self.reached.insert(partition.clone());
             }
         }
-        if assigned.is_empty() && self.request.by_group {
-            // A member that has joined the group and has no partition has nothing to read.
-            let member = self.consumer.group_member().is_some();
-            self.unassigned_checks = if member { self.unassigned_checks + 1 } else { 0 };
-            return if self.unassigned_checks > 2 { Err(EndReason::Done) } else { Ok(()) };
-        }
-        self.unassigned_checks = 0;
         if !assigned.iter().all(|partition| self.reached.contains(partition) || !ends.contains_key(partition)) {
             return Ok(());
         }
         // In a group, other members read the other partitions.
         let missing: BTreeSet<TopicPartition> =
             self.unknown_ends.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
-        if missing.is_empty() {
+        if missing.is_empty() && self.request.by_group {
+            let unread = ends.keys().chain(&self.unknown_ends).filter(|partition| !self.reached.contains(partition)).cloned().collect_set();
+            self.check_other_members(session, unread).await
+        } else if missing.is_empty() {
             Err(EndReason::Done)
-        } else if self.began.elapsed() >= ELECTION_TIMEOUT {
+        } else if self.began.elapsed() >= with_latency_allowance(self.consumer.cluster(), ELECTION_TIMEOUT) {
             Err(EndReason::Failed(leaderless_error(&missing)))
         } else {
             Ok(())
         }
     }
 
+    /// Ends reading once the group has assigned all `unread` partitions to other members.
+    async fn check_other_members(&mut self, session: &mut Session, unread: BTreeSet<TopicPartition>) -> Result<(), EndReason> {
+        if unread.is_empty() {
+            return Err(EndReason::Done);
+        }
+        if !self.assignment.excludes(&unread) {
+            return Ok(());
+        }
+
+        let name = self.assignment.group;
+        let group = match self.assignment.stable_group().await {
+            Ok(Some(group)) => group,
+            Ok(None) => return Ok(()),
+            Err(_) if !self.assignment.excludes(&unread) => return Ok(()),
+            // A user may not describe a group whose other members read topics hidden from that user.
+            Err(error) => {
+                let problem = format!("cannot check that other members of group '{name}' read {}", format_partitions(&unread));
+                if self.reached.is_empty() {
+                    let failure = Failure::new(format!("{problem}: {error}")).advise("add --follow to wait for partitions");
+                    return Err(EndReason::Failed(failure.into()));
+                }
+                session.warn(format_args!("{problem}: {error}"));
+                return Err(EndReason::Done);
+            }
+        };
+        if unread.is_subset(&group.of_others) {
+            if self.reached.is_empty() {
+                self.report_idle_member(session, &group);
+            }
+            return Err(EndReason::Done);
+        }
+
+        // Partitions have no owner between the two rounds of a cooperative rebalance. They stay so
+        // if the group's leader does not know them.
+        let unassigned = unread.difference(&group.of_others).filter(|partition| !group.own.contains(partition)).cloned().collect_set();
+        if !unassigned.is_empty() && group.age >= self.consumer.cluster().call_timeout() {
+            let failure = Failure::new(format!("group '{name}' has assigned {} to no member", format_partitions(&unassigned)));
+            return Err(EndReason::Failed(failure.advise("check that the topic exists and that all members may describe it").into()));
+        }
+        Ok(())
+    }
+
     /// Returns the timeout for the next poll, or ends reading if the idle timeout has expired.
     pub(super) fn next_poll_timeout(&self) -> Result<Duration, EndReason> {
         let mut wait = MAX_POLL_WAIT;
-        if let Some(timeout) = self.request.timeout {
+        if let Some(mut timeout) = self.request.timeout {
+            // The round trips before the first fetch do not show that the topic is idle.
+            if !self.has_fetched && !self.compat {
+                timeout = with_latency_allowance(self.consumer.cluster(), timeout);
+            }
             let left = timeout.saturating_sub(self.idle_since.elapsed());
             if left.is_zero() {
                 return Err(if self.unknown_ends.is_empty() {
@@ -121,9 +162,6 @@ impl ReadLoop<'_> {
         }
         if self.request.wants_notices {
             wait = wait.min(notices::INTERVAL);
-        }
-        if self.idle_member.is_some() {
-            wait = wait.min(IdleMember::CHECK_INTERVAL);
         }
         if !self.request.by_group {
             wait = wait.min(DISCOVERY_INTERVAL);

@@ -1,6 +1,7 @@
 //! Notices about empty output, records deleted before being read, and uncommitted records.
 //!
-//! Invariant: a lookup for a notice never fails the command, and takes at most [`LOOKUP_TIMEOUT`].
+//! Invariant: a lookup for a notice never fails the command, and takes at most [`LOOKUP_TIMEOUT`]
+//! plus the delay of the network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, mpsc};
@@ -8,13 +9,14 @@ use std::time::Duration;
 
 use ottla_cli::session::Session;
 use ottla_client::admin::OffsetSpec;
-use ottla_client::internal::observe_fetches;
+use ottla_client::internal::{observe_fetches, with_latency_allowance};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 
 use super::{EndReason, ReadLoop};
+use crate::console_consumer::assignment::StableGroup;
 use crate::console_consumer::options::StartPosition;
 use crate::console_consumer::partitions;
 use crate::console_consumer::progress::record_count;
@@ -32,6 +34,10 @@ pub(super) struct Notices {
     pub(super) is_screen_empty: bool,
     /// Whether the group had committed offsets before this member joined, if that is known.
     had_offsets: Option<bool>,
+    /// The partitions that existed at the start, if this is a group member on a terminal.
+    subscribed: BTreeSet<TopicPartition>,
+    /// Whether the group was checked since this member last had partitions.
+    has_checked_idle_member: bool,
     reported: Counts,
 }
 
@@ -53,10 +59,13 @@ impl ReadLoop<'_> {
             }
         });
         self.notices.out_of_range = Some(out_of_range);
+        if self.request.by_group && session.terminals.stderr {
+            self.notices.subscribed.clone_from(partitions);
+        }
         self.notices.is_screen_empty =
             session.terminals.stdout && session.terminals.stderr && !matches!(self.start, StartPosition::Tail(_));
         if self.notices.is_screen_empty && self.request.by_group {
-            let committed = timeout(LOOKUP_TIMEOUT, self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
+            let committed = timeout(self.lookup_timeout(), self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
             self.notices.had_offsets = committed.ok().and_then(Result::ok).map(|offsets| !offsets.is_empty());
         }
     }
@@ -66,6 +75,7 @@ impl ReadLoop<'_> {
         if self.ends.is_some() {
             return;
         }
+        self.check_idle_member(session).await;
         if self.printer.transactions.exist() && self.notices.reported.aborted == 0 {
             let aborted = self.printer.transactions.aborted();
             self.report_transactions(session, Counts { aborted, open: 0 });
@@ -75,15 +85,49 @@ impl ReadLoop<'_> {
         }
     }
 
+    fn lookup_timeout(&self) -> Duration {
+        with_latency_allowance(self.consumer.cluster(), LOOKUP_TIMEOUT)
+    }
+
+    /// Warns once if a completed rebalance has left this member without partitions.
+    async fn check_idle_member(&mut self, session: &mut Session) {
+        if self.notices.subscribed.is_empty() || !self.consumer.assignment().is_empty() {
+            self.notices.has_checked_idle_member = false;
+        } else if !self.notices.has_checked_idle_member {
+            match timeout(self.lookup_timeout(), self.assignment.stable_group()).await {
+                Ok(Ok(Some(group))) if self.notices.subscribed.is_subset(&group.of_others) => self.report_idle_member(session, &group),
+                Ok(Ok(_)) | Err(_) => return,
+                Ok(Err(_)) => {}
+            }
+            self.notices.has_checked_idle_member = true;
+        }
+    }
+
+    pub(super) fn report_idle_member(&mut self, session: &mut Session, group: &StableGroup) {
+        if !self.request.wants_notices || !group.own.is_empty() {
+            return;
+        }
+        let (name, members, partitions) = (self.assignment.group, group.members, group.of_others.len());
+        let s = if partitions == 1 { "" } else { "s" };
+        self.printer.progress.hide();
+        session.warn(format_args!(
+            "group '{name}' has {members} members for {partitions} partition{s}: nothing to read here until another member leaves"
+        ));
+    }
+
     /// Prints the remaining notices after the last record.
     pub(crate) async fn report_at_end(&mut self, session: &mut Session, end: &EndReason) {
         self.report_resets(session).await;
+        let is_unassigned = self.request.by_group && self.consumer.assignment().is_empty();
+        if matches!(end, EndReason::Idle) && is_unassigned && self.request.wants_notices && !self.notices.has_checked_idle_member {
+            session.warn(format_args!("timed out before group '{}' assigned any partition; raise --timeout-ms", self.assignment.group));
+        }
         let is_complete = matches!(end, EndReason::Done | EndReason::Idle);
         if is_complete {
             self.explain_empty_output(session, "").await;
         }
         if self.printer.transactions.exist() {
-            let (mut counts, limit) = (Counts::default(), if is_complete { LOOKUP_TIMEOUT } else { Duration::ZERO });
+            let (mut counts, limit) = (Counts::default(), if is_complete { self.lookup_timeout() } else { Duration::ZERO });
             let _ = timeout(limit, self.printer.transactions.count(self.consumer.cluster(), &mut counts)).await;
             self.report_transactions(session, counts);
         }
@@ -177,7 +221,7 @@ impl ReadLoop<'_> {
 
     /// Fetches log start offsets, omitting partitions whose lookup times out.
     async fn log_start_offsets(&self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, i64> {
-        let found = timeout(LOOKUP_TIMEOUT, partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
+        let found = timeout(self.lookup_timeout(), partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
         found.ok().and_then(Result::ok).unwrap_or_default().known
     }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::OffsetSpec;
+use ottla_client::cluster::CoordinatorKind;
+use ottla_client::pool::Use;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
@@ -20,22 +22,39 @@ const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl ReadLoop<'_> {
     /// Finds the partitions and their ends, then subscribes to the topic or assigns the partitions.
-    pub(super) async fn begin(&mut self, session: &mut Session) -> Result<(), EndReason> {
+    pub(super) async fn begin(&mut self, session: &mut Session, known: Option<FoundPartitions>) -> Result<(), EndReason> {
         let has_fixed_end = self.request.has_fixed_end();
         // Kafka's tool joins the group before the topic exists.
-        let found =
-            if self.request.by_group && self.compat && !has_fixed_end { FoundPartitions::default() } else { self.find(session).await? };
+        let found = if self.request.by_group && self.compat && !has_fixed_end {
+            FoundPartitions::default()
+        } else {
+            self.find(session, known).await?
+        };
         if found.has_others && matches!(self.request.partitions, PartitionChoice::OfKey(_)) && !session.quiet() {
             session.warn(format_args!(
                 "reading only {}; add --all-partitions if partitions were added, or another partitioner has placed this key",
                 partitions::format_partitions(&found.all)
             ));
         }
+        // A member that keeps running may never need most of the leaders.
+        if has_fixed_end || !self.request.by_group {
+            self.open_fetch_connections(&found.all);
+        }
         self.init_notices(session, &found.all).await;
         if let (StartPosition::Tail(count), false) = (self.start, self.request.by_group) {
             return self.print_tail(session, &found.all, count).await;
         }
-        if has_fixed_end {
+
+        // Assign first, so that the consumer looks up its positions during the lookup of the ends.
+        if !self.request.by_group {
+            self.assign(session, found.all.iter().cloned().collect()).await?;
+        }
+        if has_fixed_end && self.request.by_group {
+            // This only caches the coordinator. The join reports any error.
+            let coordinator = self.consumer.cluster().coordinator(CoordinatorKind::Group, self.assignment.group);
+            let (resolved, _) = tokio::join!(self.resolve_end_offsets(&found.all), coordinator);
+            resolved?;
+        } else if has_fixed_end {
             self.resolve_end_offsets(&found.all).await?;
         } else if self.request.is_search && self.printer.progress.is_visible() && !self.request.by_group {
             let ends = partitions::list_offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
@@ -46,9 +65,22 @@ impl ReadLoop<'_> {
                 Source::Topics(topics) => self.consumer.subscribe(topics.iter().map(String::as_str))?,
                 Source::Include(pattern) => self.consumer.subscribe_pattern(pattern)?,
             }
-            return Ok(());
         }
-        let all: Vec<TopicPartition> = found.all.into_iter().collect();
+        Ok(())
+    }
+
+    /// Connects to the leaders in the background, so that the first fetch waits for no handshake.
+    fn open_fetch_connections(&self, partitions: &BTreeSet<TopicPartition>) {
+        let metadata = self.consumer.cluster().metadata();
+        for leader in partitions.iter().filter_map(|partition| metadata.leader(partition)).map(|(leader, _)| leader).collect_set() {
+            let cluster = self.consumer.cluster().clone();
+            // After a failure, the fetch connects again and reports the error.
+            tokio::spawn(async move { drop(cluster.connection(leader, Use::Fetch).await) });
+        }
+    }
+
+    /// Assigns the partitions, and seeks to the start position.
+    async fn assign(&self, session: &mut Session, all: Vec<TopicPartition>) -> Result<(), EndReason> {
         self.consumer.assign(all.iter().cloned());
         // The consumer resolves each partition's offset as soon as it has a leader.
         match self.start {
@@ -79,10 +111,10 @@ impl ReadLoop<'_> {
     }
 
     /// Finds the partitions to read, and reports the reason if there are none.
-    async fn find(&mut self, session: &mut Session) -> Result<FoundPartitions, EndReason> {
+    async fn find(&mut self, session: &mut Session, mut known: Option<FoundPartitions>) -> Result<FoundPartitions, EndReason> {
         let waiting_since = Instant::now();
         loop {
-            let found = self.finder.find(self.consumer).await?;
+            let found = if known.is_some() { known.take() } else { self.finder.find(self.consumer).await? };
             match (&self.request.source, found) {
                 (_, Some(FoundPartitions { absent: Some(TopicPartition { topic, partition }), .. })) if !self.compat => {
                     let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
@@ -172,6 +204,9 @@ impl ReadLoop<'_> {
         let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
         if self.request.has_fixed_end() {
             return Err(if missing.is_empty() { EndReason::Done } else { EndReason::Failed(leaderless_error(&missing)) });
+        }
+        if !missing.is_empty() {
+            session.warn(format_args!("only new records are read from {}: no leader responded", partitions::format_partitions(&missing)));
         }
         self.consumer.assign(all.iter().cloned());
         extents.iter().try_for_each(|(partition, extent)| self.consumer.seek(partition, extent.end))?;
