@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
+use ottla_client::internal::with_latency_allowance;
 use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 
 use crate::confinement::Confinement;
@@ -96,8 +97,9 @@ impl Cluster {
     pub(crate) async fn assign_new_partitions(&self, spans: &mut OffsetRanges) -> anyhow::Result<()> {
         let mut topics: Vec<String> = spans.keys().map(|partition| partition.topic.to_string()).collect();
         topics.dedup();
+        let limit = with_latency_allowance(self.admin.cluster(), METADATA_TIMEOUT);
         // Ignore a timeout; the next check retries.
-        let Ok(described) = tokio::time::timeout(METADATA_TIMEOUT, self.admin.describe_topics(&topics)).await else { return Ok(()) };
+        let Ok(described) = tokio::time::timeout(limit, self.admin.describe_topics(&topics)).await else { return Ok(()) };
         let mut starts = Vec::new();
         for (topic, description) in described {
             let count = description.map_or(0, |description| description.partitions.len());

@@ -17,6 +17,7 @@ pub mod lost_brokers;
 pub mod outcome;
 pub mod output;
 pub mod profile;
+pub mod propagation;
 pub mod schema_registry;
 pub mod secret;
 pub mod signals;

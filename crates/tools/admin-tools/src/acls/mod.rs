@@ -15,6 +15,7 @@ use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, print_json, printable, text};
+use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientError;
@@ -272,6 +273,7 @@ async fn list(
 async fn add(session: &mut Session, admin: &Admin, entries: &AclsByResource, dry_run: bool) -> anyhow::Result<Exit> {
     let is_text = session.format() != Format::Json;
     let mut added = AclsByResource::new();
+    let mut committed = CommittedChanges::default();
     for (resource, entries) in entries {
         let existing = session.with_progress("Listing ACLs", admin.describe_acls(&entries::binding_filter(resource, None))).await?;
         let mut missing = BTreeSet::new();
@@ -296,9 +298,12 @@ async fn add(session: &mut Session, admin: &Admin, entries: &AclsByResource, dry
             let new = missing.iter().map(|entry| AclBinding { pattern: resource.clone(), entry: entry.clone() });
             let results = session.with_progress("Adding ACLs", admin.create_acls(&new.collect::<Vec<_>>())).await;
             results.into_values().collect::<Result<(), ClientError>>()?;
+            // Brokers apply changes in order, so the last one stands for all.
+            committed.acls = vec![(entries::binding_filter(resource, missing.last()), true)];
         }
         added.insert(resource.clone(), missing);
     }
+    committed.wait_for_brokers(session, admin).await;
     if !is_text {
         print_json(session, &as_json(&added, &[("change", "added".into()), ("dryRun", dry_run.into())]))?;
     }
@@ -351,6 +356,9 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &AclsByResource, 
     let results = session.with_progress("Removing ACLs", admin.delete_acls(&filters)).await;
     let removed: Vec<Vec<AclBinding>> = results.into_values().collect::<Result<_, ClientError>>()?;
     let removed = group_by_resource(removed.into_iter().flatten());
+    // Brokers apply the removals of one request together, so one stands for all.
+    let last = removed.last_key_value().map(|(resource, entries)| (entries::binding_filter(resource, entries.last()), false));
+    CommittedChanges { acls: Vec::from_iter(last), ..Default::default() }.wait_for_brokers(session, admin).await;
     match removed.values().map(BTreeSet::len).sum::<usize>() {
         _ if session.format() == Format::Json => {
             print_json(session, &as_json(&removed, &[("change", "removed".into()), ("dryRun", false.into())]))?;

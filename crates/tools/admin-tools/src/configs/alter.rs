@@ -7,6 +7,7 @@ use std::fmt::Write;
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::outcome::Outcome;
+use ottla_cli::propagation;
 use ottla_cli::session::Session;
 use ottla_cli::{brokers, java_exception};
 use ottla_client::ClientError;
@@ -66,7 +67,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
         return Ok(Exit::FAILURE);
     }
     let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect_map();
-    let mut results = session.with_progress("Changing configs", admin.incremental_alter_configs(&alterations, request.dry_run)).await;
+    let mut results = propagation::alter_configs(session, admin, alterations, request.dry_run).await;
     if resource_type == ConfigResourceType::Group && !session.compat() && results.values().any(Result::is_ok) {
         warn_if_dlq_unusable(session, admin, &changes).await;
     }

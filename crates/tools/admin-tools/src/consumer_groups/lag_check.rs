@@ -11,6 +11,7 @@ use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client::admin::Admin;
+use ottla_client::internal::with_latency_allowance;
 use ottla_wire::internal::SharedSort;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -95,7 +96,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         let Some(reason) = reason else { break };
         let next = async {
             sleep_until(deadline.min(Instant::now() + POLL_INTERVAL)).await;
-            timeout_at(deadline + POLL_INTERVAL, selection.sample()).await
+            timeout_at(deadline + with_latency_allowance(admin.cluster(), POLL_INTERVAL), selection.sample()).await
         };
         sample = session.with_progress(&ottla_cli::output::printable(&format!("Waiting: {reason}")), next).await.unwrap_or(sample);
     }

@@ -1,10 +1,10 @@
 //! Loads groups of all types with their members, committed offsets and log offsets. Requests are
 //! batched, and a failed request affects only the fields it would have filled.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec, Results};
+use ottla_client::admin::{Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetSpec, Results};
 use ottla_client::internal::lag::{LogOffsets, Position};
 use ottla_client::internal::offsets_of_groups;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -146,32 +146,48 @@ pub(crate) async fn fetch_log_offsets(
     is_wanted: &(dyn Fn(&TopicPartition) -> bool + Sync),
     queries: &[OffsetQuery],
 ) -> (LogOffsetsByTopic, Option<ClientError>) {
-    let (mut logs, mut specs, mut first_error) = (LogOffsetsByTopic::new(), BTreeMap::new(), None);
-    for (topic, description) in admin.describe_topics(topics).await {
+    let (mut logs, mut partitions, mut first_error) = (LogOffsetsByTopic::new(), BTreeSet::new(), None);
+    // Cache the leaders meanwhile, which saves `list_offsets` a round trip.
+    let first_partitions: Vec<TopicPartition> = topics.iter().map(|topic| TopicPartition::new(topic, 0)).collect();
+    let (described, _) = tokio::join!(admin.describe_topics(topics), admin.cluster().leaders(&first_partitions));
+    for (topic, description) in described {
         match description {
             Ok(description) => {
                 let led =
                     description.partitions.iter().filter(|it| it.leader.is_some()).map(|it| TopicPartition::new(&topic, it.partition));
-                specs.extend(led.filter(is_wanted).map(|partition| (partition, OffsetSpec::Latest)));
+                partitions.extend(led.filter(is_wanted));
                 logs.insert(topic, vec![LogOffsets::default(); description.partitions.len()]);
             }
             Err(error) => _ = first_error.get_or_insert(error),
         }
     }
-    for (spec, isolation, field) in queries {
-        specs.values_mut().for_each(|it| *it = *spec);
-        for (partition, listed) in admin.list_offsets(&specs, *isolation).await {
+    // The last stable offset is the third query. If it were older than the end offset, the
+    // difference would look like an open transaction.
+    for pair in queries.chunks(2) {
+        let (first, second) = tokio::join!(run_query(admin, &partitions, pair.first()), run_query(admin, &partitions, pair.get(1)));
+        let results = pair.iter().zip([first, second]).flat_map(|(query, listed)| listed.into_iter().map(move |result| (query.2, result)));
+        for (field, (partition, listed)) in results {
             match (listed, logs.get_mut(&partition.topic).and_then(|logs| logs.get_mut(partition.partition as usize))) {
                 (Ok(listed), Some(log)) => *field(log) = Some(listed.offset),
                 (Ok(_), None) => {}
                 (Err(error), _) => {
                     // Skip this partition in later queries, so that an unresponsive leader times
                     // out only once.
-                    specs.remove(&partition);
+                    partitions.remove(&partition);
                     first_error.get_or_insert(error);
                 }
             }
         }
     }
     (logs, first_error)
+}
+
+async fn run_query(
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+    query: Option<&OffsetQuery>,
+) -> Results<TopicPartition, ListedOffset> {
+    let Some(&(spec, isolation, _)) = query else { return Results::new() };
+    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
+    admin.list_offsets(&specs, isolation).await
 }

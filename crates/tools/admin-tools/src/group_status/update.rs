@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupType, ListTransactionsFilter};
 use ottla_client::internal::lag::{NextRecord, Position, Scanner};
+use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::Collect;
 use tokio::time::timeout;
@@ -49,7 +50,7 @@ pub async fn update(
     }
     if let Some(lookups) = lookups {
         lookups.next_records(admin, groups).await;
-        let _ = timeout(lookups.timeout, lookup_transactions(admin, groups)).await;
+        let _ = timeout(with_latency_allowance(admin.cluster(), lookups.timeout), lookup_transactions(admin, groups)).await;
         lookups.last_commits(admin, groups.iter_mut().filter(|it| it.commits_without_members() || it.unread() > Some(0)).collect()).await;
     }
     for group in groups {
@@ -67,7 +68,8 @@ impl LookupLimits {
                 if largest == Some(index) || it.wait.is_some() { &mut first } else { &mut rest }.push((&*partition, &mut it.position));
             }
         }
-        let mut scanner = Scanner::new(admin.cluster(), self.timeout, self.max_bytes, &mut self.denied);
+        let limit = with_latency_allowance(admin.cluster(), self.timeout);
+        let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
         scanner.find_next_records(&mut first).await;
         scanner.find_next_records(&mut rest).await;
     }
@@ -75,7 +77,7 @@ impl LookupLimits {
     pub(crate) async fn last_commits(&mut self, admin: &Admin, mut groups: Vec<&mut GroupStatus>) {
         groups.retain(|it| it.members().is_empty() && it.kind != GroupType::Share && it.commits.needs_check(it.sampled_ms));
         // Use the short timeout even for a lag check, whose result does not depend on this.
-        let limit = self.timeout.min(REPORT_TIMEOUT);
+        let limit = with_latency_allowance(admin.cluster(), self.timeout.min(REPORT_TIMEOUT));
         let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
         let _ = timeout(2 * limit, commit_log::read_commit_times(admin, &mut scanner, groups)).await;
     }

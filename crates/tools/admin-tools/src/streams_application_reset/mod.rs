@@ -18,6 +18,7 @@ use ottla_cli::args::Options;
 use ottla_cli::connect::ConnectError;
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
 use ottla_cli::output::{Elide, Format, Table, TableCell, print_json, text};
+use ottla_cli::propagation;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
@@ -151,7 +152,7 @@ async fn reset(
     let mut exit = if plan.missing.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     if !request.dry_run {
         let mut failed = false;
-        for (topic, outcome) in admin.delete_topics(&plan.internal_topics).await {
+        for (topic, outcome) in propagation::delete_topics(session, admin, &plan.internal_topics).await {
             if let Err(error) = outcome {
                 failed = true;
                 exit = session.report(&Failure::new(format!("topic '{topic}' could not be deleted: {error}")).caused_by(&error).into());

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::outcome::Outcome;
 use ottla_cli::output::Format;
+use ottla_cli::propagation::{self, CommittedChanges, ExpectedTopic};
 use ottla_cli::select::{self, Selection};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ConfigResource, NewPartitions, NewTopic};
@@ -56,6 +57,18 @@ pub(super) async fn create(session: &mut Session, request: &Request, admin: &Adm
         })
         .collect();
     let results = session.with_progress("Creating", admin.create_topics(&new_topics, request.dry_run)).await;
+    if !request.dry_run {
+        let existing = results.iter().filter_map(|(name, result)| match result {
+            Ok(created) => Some((name.clone(), ExpectedTopic::Created(created.topic_id))),
+            // Another client may have created it just now.
+            Err(error) if request.if_not_exists && error.is(ErrorCode::TopicAlreadyExists) => {
+                Some((name.clone(), ExpectedTopic::MinPartitions(1)))
+            }
+            Err(_) => None,
+        });
+        CommittedChanges { topics: existing.collect_map(), ..Default::default() }.wait_for_brokers(session, admin).await;
+    }
+
     let mut outcome = Outcome::new(results.len());
     for name in &request.topics {
         match results.get(name) {
@@ -144,6 +157,10 @@ async fn add_partitions(
         new_partitions.insert(name.clone(), NewPartitions { total_count, assignments });
     }
     let results = session.with_progress("Adding partitions", admin.create_partitions(&new_partitions, request.dry_run)).await;
+    let altered = results.iter().filter(|(_, result)| result.is_ok() && !request.dry_run);
+    let topics = altered.map(|(name, _)| (name.clone(), ExpectedTopic::MinPartitions(total_count))).collect_map();
+    CommittedChanges { topics, ..Default::default() }.wait_for_brokers(session, admin).await;
+
     for (name, result) in &results {
         if let Err(error) = result {
             outcome.failed(session, name, error.clone())?;
@@ -191,7 +208,7 @@ pub(super) async fn delete(session: &mut Session, request: &Request, admin: &Adm
     if !session.confirm(&format!("Delete {what} at {servers}{despite}?"), by_pattern)? {
         return Ok(Exit::FAILURE);
     }
-    let results = session.with_progress("Deleting", admin.delete_topics(names)).await;
+    let results = propagation::delete_topics(session, admin, names).await;
     let mut outcome = Outcome::new(results.len());
     for (name, result) in &results {
         match result {

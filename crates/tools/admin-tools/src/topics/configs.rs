@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::outcome::Outcome;
+use ottla_cli::propagation;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource};
 use ottla_wire::internal::Collect;
@@ -31,8 +32,7 @@ pub(super) async fn alter(
     let changes = changes(request);
     let by_topic: BTreeMap<ConfigResource, Vec<AlterConfigOp>> =
         names.iter().map(|name| (ConfigResource::topic(name), changes.clone())).collect_map();
-    let altering = admin.incremental_alter_configs(&by_topic, request.dry_run);
-    let results = session.with_progress("Changing configs", altering).await;
+    let results = propagation::alter_configs(session, admin, by_topic, request.dry_run).await;
     let verb = if request.dry_run { "can be" } else { "is now" };
     let sentence = |change: &AlterConfigOp| {
         let value = change.value.as_deref().unwrap_or("the cluster's default");

@@ -26,6 +26,7 @@ use ottla_cli::select::{self, Candidate, Selection};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, Results, TopicPartitionInfo};
+use ottla_client::internal::with_latency_allowance;
 use ottla_client::{ClientConfig, ClientError};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
@@ -163,7 +164,11 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
         }
     }
     let mut exit = Exit::SUCCESS;
-    let described: Vec<ottla_client::admin::TopicDescription> = match request.topic_id {
+    let describe_configs = async |names: &[String]| {
+        let resources: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
+        admin.describe_configs(&resources, None, false, false).await
+    };
+    let (described, mut configs): (Vec<ottla_client::admin::TopicDescription>, _) = match request.topic_id {
         Some(id) => {
             let listings = admin.list_topics().await?;
             let known = listings.iter().any(|topic| topic.topic_id == id && !(request.exclude_internal && topic.is_internal));
@@ -174,7 +179,9 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
                 }
                 .into());
             }
-            if known { first_error(admin.describe_topics_by_id(&[id]).await)?.into_values().collect() } else { Vec::new() }
+            let described = if known { first_error(admin.describe_topics_by_id(&[id]).await)? } else { BTreeMap::new() };
+            let names: Vec<String> = described.values().map(|topic| topic.name.clone()).collect();
+            (described.into_values().collect(), describe_configs(&names).await)
         }
         None => {
             let (all, selection) = select_topics(session, request, admin).await?;
@@ -188,16 +195,16 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
                 }
             }
             let describing = admin.describe_topics_by_pages_of(request.partitions_per_response, &selection.names);
-            first_error(session.with_progress("Describing topics", describing).await)?.into_values().collect()
+            let (described, configs) =
+                tokio::join!(session.with_progress("Describing topics", describing), describe_configs(&selection.names));
+            (first_error(described)?.into_values().collect(), configs)
         }
     };
-    let resources: Vec<ConfigResource> = described.iter().map(|topic| ConfigResource::topic(&topic.name)).collect();
-    let mut configs = admin.describe_configs(&resources, None, false, false).await;
     let live_brokers: BTreeSet<i32> = match request.filters.unavailable {
         true => admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect(),
         false => BTreeSet::new(),
     };
-    let max_wait = if session.compat() { Duration::MAX } else { CONTROLLER_TIMEOUT };
+    let max_wait = if session.compat() { Duration::MAX } else { with_latency_allowance(admin.cluster(), CONTROLLER_TIMEOUT) };
     let mut reassignments = tokio::time::timeout(max_wait, reassignments(admin, &described)).await.unwrap_or_else(|_| {
         session
             .warn("the controller is not responding, so reassignments are omitted and the rest may be stale; check kafka-metadata-quorum");

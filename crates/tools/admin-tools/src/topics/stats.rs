@@ -10,6 +10,7 @@ use indicatif::{HumanBytes, HumanDuration};
 use ottla_cli::output::{Column, TableCell, number, or_dash, printable};
 use ottla_client::TopicPartition;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, TopicDescription};
+use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
@@ -41,7 +42,7 @@ pub(super) struct PartitionStats {
 }
 
 pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMap<String, TopicStats> {
-    let admin = &Admin::new(admin.cluster().until(Instant::now() + TIMEOUT));
+    let admin = &Admin::new(admin.cluster().until(Instant::now() + with_latency_allowance(admin.cluster(), TIMEOUT)));
     // Skip leaderless partitions, which the client would retry until the deadline.
     let mut online = Vec::new();
     for topic in topics {

@@ -8,6 +8,7 @@ use ottla_admin_tools::config_values::Configs;
 use ottla_admin_tools::counts::pluralize;
 use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_client::admin::IsolationLevel;
 use ottla_record_tools::relay::{Description, Journal, JournalMeta, RetryBackoff, Sink, Topic, TopicSink, WriteOptions};
@@ -287,7 +288,11 @@ pub(super) async fn copy(
     signals: &mut LazySignals,
 ) -> anyhow::Result<Outcome> {
     let own = target.own.clone();
+    let is_new = matches!(target.state, State::Missing(_));
     let mut sink = target.open(options, &origin.description, &side, &dir).await?;
+    if is_new {
+        CommittedChanges::of_topic(&name, ExpectedTopic::Created(sink.topic.id)).wait_for_brokers(session, &side.admin).await;
+    }
     if !plan.temporary.is_empty() {
         target::override_configs(&mut sink, &plan.temporary, &own).await?;
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
@@ -18,14 +19,11 @@ use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::{Collect, SharedSort};
-use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, MetadataRequest};
+use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
 
 use super::report::Report;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long to wait for the new topic's metadata to reach the brokers.
-const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, store: &Store, name: &str) -> anyhow::Result<Exit> {
     if admin.list_topics().await?.iter().any(|topic| topic.name == name) {
@@ -67,9 +65,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let commit = session.with_progress("Building the logs", build_leader_logs(admin, topic, &plan, &new)).await?;
     new.configs.insert(CommitRestoreRequest::CONFIG.to_owned(), commit.to_text());
     create(admin, &new, false).await?;
-    let ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
-    // Ignore a timeout here: the offset commits will report the failure.
-    let _ = tokio::time::timeout(METADATA_TIMEOUT, wait_for_metadata(admin, &ids, name)).await;
+    // A coordinator rejects offsets for a topic that it does not know yet.
+    CommittedChanges::of_topic(name, ExpectedTopic::MinPartitions(1)).wait_for_brokers(session, admin).await;
     let failures = commit_offsets(admin, &plan).await;
     let exit = if failures.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     report.warnings.extend(failures);
@@ -130,17 +127,6 @@ async fn build_leader_logs(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan
             return Ok(CommitRestoreRequest { topic_id, leader_epoch, broker_epochs });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Waits for the topic to reach all responsive brokers, so that offset commits succeed.
-async fn wait_for_metadata(admin: &Admin, brokers: &[i32], name: &str) {
-    let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
-    let request = MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
-    for &id in brokers {
-        while admin.cluster().send_to(id, &request).await.is_ok_and(|known| known.topics.iter().all(|topic| topic.partitions.is_empty())) {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
     }
 }
 

@@ -13,6 +13,7 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_cli::args::{self, Options, file, flag};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, Table, print_json, text};
+use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_cli::{connect, secret};
 use ottla_client::Admin;
@@ -53,7 +54,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             ("add", Some(_)) => {
                 bail!(Failure::new(format!("user '{user}' already exists")).advise("'ottla users password' sets a new password"))
             }
-            ("add", None) => set_password(session, &options, admin, user, &default).await?,
+            ("add", None) => {
+                set_password(session, &options, admin, user, &default).await?;
+                CommittedChanges { new_user: Some(user.to_owned()), ..Default::default() }.wait_for_brokers(session, admin).await;
+            }
             ("remove", credentials) => remove(session, &options, admin, user, credentials.map_or(&[], Vec::as_slice)).await?,
             (_, None) => bail!(unknown_user(user)),
             (_, Some(credentials)) => {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_cli::exit::Failure;
+use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::time;
@@ -90,7 +91,7 @@ impl<'a> Destination<'a> {
                 return Err(too_few_partitions(asked, count, partition + 1, None).into());
             }
             count = partition + 1;
-            self.add_partitions(topic, count).await?;
+            self.add_partitions(session, topic, count).await?;
             if !session.quiet() {
                 session.warn(format_args!("new topic '{topic}' has {count} partitions now, to match the input records"));
             }
@@ -180,7 +181,7 @@ impl<'a> Destination<'a> {
         }
         self.created.insert(topic.to_owned());
         if let Some(original) = asked.original.filter(|original| *original != topic) {
-            let copied = topic_configs::copy(&self.admin(), original, topic).await.map_err(|error| {
+            let copied = topic_configs::copy(session, &self.admin(), original, topic).await.map_err(|error| {
                 Failure::new(format!("failed to copy the configs of '{original}' to new topic '{topic}': {error}"))
                     .advise("set them with kafka-configs, then send the records again")
             })?;
@@ -189,7 +190,7 @@ impl<'a> Destination<'a> {
             }
         }
         if let Some(needed) = needed.filter(|needed| *needed > count) {
-            self.add_partitions(topic, needed).await?;
+            self.add_partitions(session, topic, needed).await?;
             if !session.quiet() {
                 session.warn(format_args!("created topic '{topic}' with {needed} partitions, to match the input records"));
             }
@@ -216,12 +217,13 @@ impl<'a> Destination<'a> {
     }
 
     /// Adds partitions to a topic that was created for these records.
-    async fn add_partitions(&self, topic: &str, count: i32) -> anyhow::Result<()> {
+    async fn add_partitions(&self, session: &mut Session, topic: &str, count: i32) -> anyhow::Result<()> {
         let new = BTreeMap::from([(topic.to_owned(), NewPartitions { total_count: count, assignments: None })]);
         let added = self.admin().create_partitions(&new, false).await.remove(topic);
         if let Some(Err(error)) = added {
             return Err(anyhow::Error::from(error).context(format!("cannot add partitions to topic '{topic}'")));
         }
+        CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(count)).wait_for_brokers(session, &self.admin()).await;
         self.producer.cluster().forget_topic(topic);
         Ok(())
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::propagation::CommittedChanges;
+use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource};
 use ottla_wire::internal::validation_configs;
@@ -21,13 +23,14 @@ fn should_copy(entry: &ConfigEntry) -> bool {
 }
 
 /// Copies the config overrides of topic `original` to `topic`. Returns their names.
-pub(super) async fn copy(admin: &Admin, original: &str, topic: &str) -> Result<Vec<String>, ClientError> {
+pub(super) async fn copy(session: &mut Session, admin: &Admin, original: &str, topic: &str) -> Result<Vec<String>, ClientError> {
     let set = |entry: ConfigEntry| AlterConfigOp { name: entry.name, type_: AlterConfigOpType::Set, value: entry.value };
     let changes: Vec<AlterConfigOp> = describe(admin, original).await.into_iter().flatten().filter(should_copy).map(set).collect();
     let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
     if !names.is_empty() {
         let changes = BTreeMap::from([(ConfigResource::topic(topic), changes)]);
         admin.incremental_alter_configs(&changes, false).await.into_values().collect::<Result<(), _>>()?;
+        CommittedChanges { topic_configs: changes, ..Default::default() }.wait_for_brokers(session, admin).await;
     }
     Ok(names)
 }

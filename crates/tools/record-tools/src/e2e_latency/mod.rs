@@ -18,6 +18,7 @@ use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
+use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
@@ -118,6 +119,7 @@ async fn create_topic(session: &mut Session, request: &LatencyArgs) -> anyhow::R
         }
         return Err(anyhow::Error::from(error).context(format!("topic '{topic}' was not created")));
     }
+    CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(1)).wait_for_brokers(session, &admin).await;
     Ok(())
 }
 

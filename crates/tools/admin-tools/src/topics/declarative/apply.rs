@@ -85,6 +85,7 @@ async fn apply(session: &mut Session, options: &Options, admin: &Admin, path: &s
         }
         let errors = session.with_progress("Applying", requests::send(admin, &plan, false)).await?;
         let failed = record_errors(session, path, &mut plan, &errors);
+        requests::committed_changes(&plan).wait_for_brokers(session, admin).await;
         if failed > 0 {
             let failure = Failure::new(format!("{failed} of {} failed", pluralize(plan.len(), "topic")));
             return Err(failure.advise("the other changes were applied; run it again to retry").into());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results};
 use ottla_wire::internal::Collect;
@@ -90,6 +91,20 @@ fn config_ops(change: &TopicChange) -> Vec<AlterConfigOp> {
         AlterConfigOp { name: (*name).to_owned(), type_, value: config.to.map(str::to_owned) }
     });
     ops.collect()
+}
+
+/// Returns what the brokers must show for the topics of an executed plan that have no errors.
+pub(super) fn committed_changes(plan: &[TopicChange<'_>]) -> CommittedChanges {
+    let mut committed = CommittedChanges::default();
+    for change in plan.iter().filter(|change| change.errors.is_empty()) {
+        let partitions = change.partitions.map_or(1, |count| count.to);
+        committed.topics.insert(change.topic.to_owned(), ExpectedTopic::MinPartitions(partitions));
+        // A new topic appears together with its configs.
+        if Step::AlterConfigs.records(change) > 0 {
+            committed.topic_configs.insert(ConfigResource::topic(change.topic), config_ops(change));
+        }
+    }
+    committed
 }
 
 /// Discovers `num.partitions` with a validate-only request, if a new topic needs the default.
