@@ -27,15 +27,16 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
         overwrite(&data.join(format!("{topic}-0/00000000000000000000.log")), 1000, b"y");
     }
     run_ok(&cluster, "ottla cluster scrub --id 3");
-    // The subdirectory determines the kind of an entry.
-    let mut paths = std::fs::read_dir(&data).expect("listed").flatten();
-    let truncated = paths.find(|it| it.file_name().to_string_lossy().starts_with("u-0.")).expect("an entry").path();
-    std::fs::rename(truncated.join("damaged"), truncated.join("cut")).expect("renamed");
     // Apache Kafka and earlier releases leave no marker.
     let old = format!("t-0.{}-stray", "0".repeat(32));
     std::fs::create_dir(data.join(&old)).expect("created");
     std::fs::File::create(data.join(&old).join("0.index")).and_then(|sparse| sparse.set_len(10 << 20)).expect("created");
     await_output(&cluster, "ottla health", |said| said.contains("quarantine       ok       2.39 MiB in 6 logs"));
+    // The subdirectory determines the kind of an entry.
+    let mut paths = std::fs::read_dir(&data).expect("listed").flatten();
+    let truncated = paths.find(|it| it.file_name().to_string_lossy().starts_with("u-0.")).expect("an entry").path();
+    std::fs::rename(truncated.join("damaged"), truncated.join("cut")).expect("renamed");
+    await_output(&cluster, "ottla health", |said| said.contains("1 partition had committed records truncated: u-0"));
 
     run_ok(&cluster, "kafka-topics --delete --topic deleted");
     for (topic, configs) in [("compacted", "1,cleanup.policy=compact"), ("endless", "-1"), ("u", "1"), ("t", "1")] {

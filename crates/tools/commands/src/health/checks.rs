@@ -7,6 +7,7 @@ use indicatif::HumanBytes;
 use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
+use ottla_log::internal::quarantine::QuarantineEntry;
 use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::service_report::{ServiceReport, State};
@@ -185,16 +186,8 @@ fn check_partitions(facts: &Snapshot) -> Check {
         items.add(format_args!("{}-{}", topic.name, partition.partition_index));
         brokers.extend(partition.replica_nodes.iter().copied().filter(is_missing));
     }
-    let are_brokers_back = !missing[0].is_empty() && missing[0].iter().all(|id| facts.is_responding(*id));
-    let [of_offline, of_below, of_under] = missing.map(|ids| format_brokers(&ids));
-    let advice = if are_brokers_back {
-        format!(
-            "nobody can read or write them; check the disks of {of_offline}. If those are healthy, no replica is eligible, \
-             and only an unclean election helps, which can lose records: see 'ottla leader-election --help'"
-        )
-    } else {
-        format!("nobody can read or write them; bring back {of_offline}")
-    };
+    let advice = offline_advice(facts, &missing[0]);
+    let [_, of_below, of_under] = missing.map(|ids| format_brokers(&ids));
     check.list(Status::Problem, "offline", offline, "offline", &advice);
     let advice = format!("writes with acks=all fail until replicas on {of_below} catch up");
     check.list(Status::Problem, "underMinIsr", below, "below min.insync.replicas", &advice);
@@ -203,6 +196,28 @@ fn check_partitions(facts: &Snapshot) -> Check {
     let moves = if moving > 0 { format!(", {moving} being moved") } else { String::new() };
     check.summary = format!("{} in sync{moves}", pluralize(total, "partition"));
     check
+}
+
+/// Returns the advice for the offline partitions, whose replicas on `missing` are out of sync.
+fn offline_advice(facts: &Snapshot, missing: &BTreeSet<i32>) -> String {
+    const ELECTION: &str = "'ottla leader-election --election-type unclean --all-topic-partitions'";
+    let mut down = missing.clone();
+    down.retain(|&id| !facts.is_responding(id));
+    if down.is_empty() && !missing.is_empty() {
+        return format!(
+            "nobody can read or write them; check the disks of {}. If those are healthy, no replica is eligible, \
+             and only an unclean election helps, which can lose records: {ELECTION}",
+            format_brokers(missing)
+        );
+    }
+
+    let advice = format!("nobody can read or write them; bring back {}", format_brokers(&down));
+    let mut leaderless = facts.partitions().filter(|(_, partition)| partition.leader_id < 0);
+    if leaderless.any(|(_, partition)| partition.replica_nodes.iter().any(|&id| facts.is_responding(id))) {
+        format!("{advice}. If that is impossible, elect running replicas, which loses the records that they lack: {ELECTION}")
+    } else {
+        advice
+    }
 }
 
 /// Returns "broker 1" or "brokers 1, 2, 3 and 4 more".
@@ -276,7 +291,8 @@ fn check_disks(facts: &Snapshot) -> Check {
     check
 }
 
-/// Returns `None` if the quarantine is empty. Entries are normal, unless their space is needed.
+/// Returns `None` if the quarantine is empty. Entries are normal, unless their space is needed or
+/// they have committed records that a follower has truncated.
 fn check_quarantine(facts: &Snapshot) -> Option<Check> {
     let (mut check, mut large) = (Check::new("quarantine"), AffectedItems::new("disk"));
     for (id, entries) in &facts.quarantine {
@@ -291,6 +307,17 @@ fn check_quarantine(facts: &Snapshot) -> Option<Check> {
             }
         }
     }
+
+    let (mut names, mut truncated) = (BTreeSet::new(), AffectedItems::new("partition"));
+    for entry in facts.quarantine.values().flatten().filter(|entry| entry.kind == QuarantineEntry::TRUNCATED) {
+        if names.insert((&entry.topic, entry.partition)) {
+            truncated.add(format_args!("{}-{}", entry.topic, entry.partition));
+        }
+    }
+    let advice = "the leaders may lack them; find the saved records with 'ottla cluster quarantine list', and either restore them \
+                  (see 'ottla check --help') or purge them";
+    check.list(Status::Warning, "committedRecordsTruncated", truncated, "had committed records truncated", advice);
+
     let advice = "review them with 'ottla cluster quarantine list', and free the space with 'ottla cluster quarantine purge'";
     check.list(Status::Warning, "quarantineLarge", large, "filling up with quarantined logs", advice);
     let sizes = facts.quarantine.values().flatten().map(|it| it.bytes);

@@ -136,6 +136,8 @@ fn an_offline_partition_asks_for_brokers_only_if_one_is_down() {
     assert!(advice(&facts).contains("unclean election"));
     facts.brokers.insert(3, unreachable_broker());
     assert_eq!(advice(&facts), "nobody can read or write them; bring back broker 3");
+    facts.topics = vec![topic("t", &[(ALL_NODES, &[])])];
+    assert!(advice(&facts).contains("bring back broker 3. If that is impossible, elect running replicas"));
 }
 
 #[test]
