@@ -78,6 +78,9 @@ impl Decision {
 fn describe_cause(controller: &Controller, operation: &Operation, change_kinds: &ChangeSummary) -> String {
     let cause = match operation {
         Operation::AlterPartition(request) => return format!("the leader, broker {}, requested an ISR change", request.broker_id),
+        Operation::AssignReplicasToDirs(_) if change_kinds.has(ChangeKind::ElectedUnclean) => {
+            "the last leader's log directory was lost, and the brokers reported their logs"
+        }
         Operation::AssignReplicasToDirs(request) => return format!("broker {} reported its replicas' log directories", request.broker_id),
         Operation::Balance(_) => "the balancer (balancer.mode)",
         Operation::BrokerHeartbeat(request) => describe_heartbeat_cause(request, change_kinds),

@@ -8,7 +8,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use ottla_wire::protocol::messages::*;
 
-use super::partition_change::PartitionChange;
+use super::partition_change::{Election, PartitionChange};
+use super::replica_reports::{are_eligible_replicas_recreated, most_complete, unclean_leader};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 /// Returns whether all of a broker's log directories are cordoned.
@@ -47,7 +48,7 @@ impl Controller {
                         .map(|partition| PartitionData {
                             partition_index: partition.partition_index,
                             error_code: self
-                                .assign_directory(&broker, directory.id, topic.topic_id, partition.partition_index, &mut records)
+                                .assign_directory(&broker, directory.id, topic.topic_id, partition, &mut records)
                                 .err()
                                 .unwrap_or(ErrorCode::None)
                                 .code(),
@@ -64,13 +65,15 @@ impl Controller {
     }
 
     fn assign_directory(
-        &self,
+        &mut self,
         broker: &BrokerRegistration,
         directory: Uuid,
         topic_id: Uuid,
-        index: i32,
+        reported: &assign_replicas_to_dirs_request::PartitionData,
         records: &mut Vec<VersionedRecord>,
     ) -> Result<(), ErrorCode> {
+        let needs_leader = self.store_report(broker, directory, topic_id, reported);
+        let index = reported.partition_index;
         let topic = self.image.topics.topic_by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if !partition.replicas.contains(&broker.id) {
@@ -79,16 +82,34 @@ impl Controller {
         if records.len() >= MAX_RECORDS_PER_OPERATION {
             return Err(ErrorCode::PolicyViolation);
         }
+
+        let candidates = self.candidates(topic_id, index, partition);
+        let successor = if !are_eligible_replicas_recreated(partition, &candidates) {
+            None
+        } else if self.allows_unclean_election(&topic.name) {
+            unclean_leader(&candidates)
+        } else {
+            most_complete(&candidates)
+        };
+        // A change sets one directory, so a recreated replica is elected by its own request.
         let is_online = broker.has_online_directory(directory);
-        let acceptable = |id: i32| match id == broker.id {
-            true => is_online && broker.is_active(),
-            false => self.image.cluster.is_active(id) && self.has_online_replica(partition, id),
+        let successor = successor.filter(|it| if it.id == broker.id { is_online } else { it.new_directory.is_none() });
+        if needs_leader && successor.is_none() {
+            // Brokers retry the assignment, including Apache Kafka's.
+            return Err(ErrorCode::LeaderNotAvailable);
+        }
+
+        let acceptable = |id: i32| match successor {
+            Some(successor) => id == successor.id,
+            None if id == broker.id => is_online && broker.is_active(),
+            None => self.image.cluster.is_active(id) && self.has_online_replica(partition, id),
         };
         let default_directory = |id: i32| self.default_directory(id);
         let change = self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
         // A replica returns from LOST with its log. Otherwise its broker has registered as unclean.
         let is_recreated = is_online && !self.has_online_replica(partition, broker.id) && partition.directory(broker.id) != Some(LOST);
         let change = PartitionChange {
+            election: if successor.is_some() { Election::Unclean } else { Election::Online },
             target_isr: partition.isr.iter().copied().filter(|&id| is_online || id != broker.id).collect(),
             target_directory: Some((broker.id, directory)),
             // Differs: Kafka keeps a replica in the ELR after it is recreated on a new disk.

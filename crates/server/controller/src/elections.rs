@@ -9,6 +9,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
 use super::partition_change::{Election, PartitionChange};
+use super::replica_reports::unclean_leader;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 /// The maximum number of leader changes in one periodic election pass.
@@ -84,10 +85,18 @@ impl Controller {
         if records.len() >= MAX_RECORDS_PER_OPERATION {
             return ApiError::new(ErrorCode::PolicyViolation, super::topics::TOO_LARGE_MESSAGE);
         }
-        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+
+        let winner = if election == Election::Unclean { unclean_leader(&self.candidates(topic.id, index, partition)) } else { None };
+        let recreated = winner.and_then(|winner| Some((winner.id, winner.new_directory?)));
+        let acceptable = |id: i32| match winner {
+            Some(winner) => id == winner.id,
+            None => self.image.cluster.is_active(id) && self.has_online_replica(partition, id),
+        };
         let default_directory = |id: i32| self.default_directory(id);
         let change = PartitionChange {
             election,
+            target_directory: recreated,
+            unclean_shutdown: recreated.iter().map(|&(id, _)| id).collect(),
             ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
         };
         match (change.build(), election) {
@@ -104,6 +113,8 @@ impl Controller {
     /// whether more may remain. Needed after config changes; a returning replica triggers its own
     /// election.
     pub fn elect_unclean_leaders(&mut self) -> ControllerResult<bool> {
+        self.remove_outdated_reports();
+
         let mut records = Vec::new();
         let (first_topic, first_index) = std::mem::take(&mut self.next_to_elect_uncleanly);
         for topic in self.image.topics.iter_from(&first_topic) {

@@ -36,6 +36,8 @@ pub mod producer_ids;
 pub mod quotas;
 pub mod reassignments;
 pub mod refusal;
+#[doc(hidden)]
+pub mod replica_reports;
 mod restored_topic;
 #[doc(hidden)]
 pub mod schema_validation;
@@ -132,6 +134,7 @@ pub struct Controller {
     /// The offset of each broker's last registration.
     registration_offsets: BTreeMap<i32, i64>,
     sessions: sessions::Sessions,
+    replica_reports: replica_reports::ReplicaReports,
     /// The finalized kraft.version. The Raft layer knows it, and the image does not contain it.
     kraft_version: i16,
     /// Whether the Raft layer can upgrade kraft.version now, or why not.
@@ -173,6 +176,7 @@ impl Controller {
             user_store: None,
             registration_offsets: BTreeMap::new(),
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
+            replica_reports: BTreeMap::new(),
             kraft_version: 0,
             kraft_upgrade: Err("This controller cannot upgrade the version of this feature.".to_owned()),
             other_voters: Vec::new(),

@@ -3,6 +3,7 @@ mod decisions;
 mod handover;
 mod invariants;
 mod policy;
+mod recreated_replicas;
 mod sim;
 mod tokens;
 mod validation_backup;

@@ -90,7 +90,7 @@ pub fn unreported_directories(
     replicas.filter(is_untold).collect()
 }
 
-pub(crate) fn directories_request((broker_id, broker_epoch): (i32, i64), replicas: &[ReplicaDirectory]) -> AssignReplicasToDirsRequest {
+pub fn directories_request((broker_id, broker_epoch): (i32, i64), replicas: &[ReplicaDirectory]) -> AssignReplicasToDirsRequest {
     let mut by_directory: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for &(topic, partition_index, directory) in replicas {
         let partitions = by_directory.entry(directory).or_default().entry(topic).or_default();

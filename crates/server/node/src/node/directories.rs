@@ -2,11 +2,13 @@
 //! `BrokerLifecycleManager`, `ReplicaManager.handleLogDirFailure`, `AssignmentsManager`.
 //!
 //! Each report is the diff between the directories and the metadata, so a lost one is resent.
+//! Replicas of leaderless partitions are always reported, so the controller can compare their logs.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_control_plane::controller_link::heartbeat_trigger::unreported_directories;
+use ottla_control_plane::controller_link::heartbeat_trigger::{directories_request, unreported_directories};
+use ottla_controller::replica_reports::LogEnd;
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{MetadataImage, directory};
@@ -16,6 +18,7 @@ use ottla_server_common::tasks::{is_stopping, spawn_blocking};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::AssignReplicasToDirsRequest;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
@@ -31,14 +34,18 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// log was recreated empty or has missing records.
 pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> i64 {
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
+    let last_registration = image.cluster.broker(broker_id).filter(|own| own.epoch == epoch);
     let mut assigned = image.topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(move |(&index, partition)| {
             // A replica that was handed over, or a tiered one that this broker cannot serve, is
             // also marked LOST, but still has its log.
             let has_log = || log_dirs.log(&TopicPartition::new(topic.name.clone(), index)).is_some();
             let is_eligible = || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
+            // A replica that the last process recreated keeps its old directory while it has no leader.
+            let was_recreated = |id| last_registration.is_some_and(|own| !own.has_online_directory(id)) && has_log() && !is_eligible();
             partition
                 .directory(broker_id)
+                .filter(|&id| !was_recreated(id))
                 .filter(|&id| id != directory::LOST || (!has_log() && (!is_tiered(image, &topic.name) || is_eligible())))
         })
     });
@@ -117,16 +124,12 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
             continue;
         }
         let sweeping = Arc::clone(&broker);
-        let (unknown, is_final) = spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
-        settled = (unknown.is_empty() && is_final).then_some((image, directories));
-        for replicas in unknown.chunks(MAX_PER_REQUEST) {
-            let response = broker.controller.assign_directories(replicas).await;
+        let (requests, is_final) = spawn_blocking(move || due_requests(&sweeping)).await.unwrap_or_default();
+        settled = (requests.is_empty() && is_final).then_some((image, directories));
+        for request in requests {
+            let response = broker.controller.assign_replicas_to_directories(request).await;
             if response.error_code != ErrorCode::None.code() {
-                debug!(
-                    "the controller rejected the directory assignments of {} replicas: {}",
-                    replicas.len(),
-                    ErrorCode::from_code(response.error_code)
-                );
+                debug!("the controller rejected the directory assignments: {}", ErrorCode::from_code(response.error_code));
             }
         }
     }
@@ -140,9 +143,9 @@ fn same_assignments(a: &MetadataImage, b: &MetadataImage) -> bool {
         && a.topics.iter().zip(b.topics.iter()).all(|(a, b)| Arc::ptr_eq(a, b))
 }
 
-/// Returns `(topic, partition, directory)` for replicas whose directory differs from the metadata.
+/// Returns the requests for the replicas that have no leader or another directory in the metadata.
 /// Also returns whether the result is stable, meaning no replica is moving or missing its log.
-fn unknown_assignments(broker: &Broker) -> (Vec<(Uuid, i32, Uuid)>, bool) {
+fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
     let image = broker.image();
     if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
         return (Vec::new(), true);
@@ -154,8 +157,38 @@ fn unknown_assignments(broker: &Broker) -> (Vec<(Uuid, i32, Uuid)>, bool) {
         is_final &= directory.is_some();
         Some((partition.topic_id(), partition.topic_partition().partition, directory?))
     });
-    let unknown = unreported_directories(broker.node_id(), &image, replicas);
-    (unknown, is_final)
+    let (mut due, others): (Vec<_>, Vec<_>) = replicas.partition(|&(topic_id, index, directory)| {
+        let partition = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(index));
+        !directory::is_reserved(directory) && partition.is_some_and(|it| !it.has_leader() && it.replicas.len() > 1)
+    });
+    due.extend(unreported_directories(broker.node_id(), &image, others.into_iter()));
+
+    let request = |replicas| {
+        let mut request = directories_request((broker.node_id(), broker.controller.broker_epoch()), replicas);
+        for topic in request.directories.iter_mut().flat_map(|directory| &mut directory.topics) {
+            for partition in &mut topic.partitions {
+                if let Some(end) = log_end(broker, &image, topic.topic_id, partition.partition_index) {
+                    end.add_to(&mut partition.unknown_tagged_fields);
+                }
+            }
+        }
+        request
+    };
+    (due.chunks(MAX_PER_REQUEST).map(request).collect(), is_final)
+}
+
+/// Returns the end of a replica's log, unless its disk is offline or stalled.
+fn log_end(broker: &Broker, image: &MetadataImage, topic_id: Uuid, index: i32) -> Option<LogEnd> {
+    let topic = image.topics.topic_by_id(topic_id)?;
+    let partition = broker.replicas.partition(&topic.name, index).ok().filter(|it| it.topic_id() == topic_id && !it.is_stalled())?;
+
+    // Read the epoch first: once it has no leader, nothing is appended to the log.
+    let current_leader_epoch = partition.registration().leader_epoch;
+    let log = partition.log().ok()?;
+    let offset = log.log_end_offset();
+    // Retention may have deleted the last record.
+    let last_epoch = log.epoch_of(offset - 1).or_else(|| log.latest_epoch()).unwrap_or(-1);
+    Some(LogEnd { current_leader_epoch, last_epoch, offset })
 }
 
 /// Keeps new replicas out of the directories in `cordoned.log.dirs`, which can change at any time.
@@ -244,7 +277,7 @@ mod tests {
             log.append_as_leader(&batch, 0, AppendOrigin::Client).expect("appended");
         }
         log_dirs.shutdown(42);
-        let epoch_with = |directory, eligible: &[i32]| {
+        let image_with = |directory, eligible: &[i32]| {
             let mut delta = MetadataDelta::new(Arc::default());
             delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("a topic");
             let partition = PartitionRecord {
@@ -256,8 +289,15 @@ mod tests {
                 ..Default::default()
             };
             delta.replay(&partition.into()).expect("a partition");
-            previous_broker_epoch(&start(), delta.next(), 1)
+            delta.apply(Provenance::default())
         };
+        for (registered, eligible, expected) in [(present, 2, 42), (present, 1, -1), (removed, 2, -1)] {
+            let mut image = image_with(removed, &[eligible]);
+            let own = BrokerRegistration { id: 1, epoch: 42, directories: vec![registered], ..Default::default() };
+            image.cluster.brokers.insert(1, Arc::new(own));
+            assert_eq!(previous_broker_epoch(&start(), &image, 1), expected, "a replaced disk counts only once");
+        }
+        let epoch_with = |directory, eligible: &[i32]| previous_broker_epoch(&start(), &image_with(directory, eligible), 1);
         let epoch = |directory| epoch_with(directory, &[]);
         assert_eq!([present, directory::UNASSIGNED, directory::LOST, removed].map(epoch), [42, 42, 42, -1]);
         assert_eq!(epoch_with(present, &[1]), 42);

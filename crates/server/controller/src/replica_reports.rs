@@ -1,0 +1,160 @@
+//! Chooses a leader by comparing logs, when the replica that would lead has lost its disk.
+//!
+//! Differs: Kafka elects the last known leader even if it is empty, and the others truncate.
+//!
+//! Brokers repeat the directory assignment of a leaderless partition every second, with the end of
+//! its log in a tagged field that Apache Kafka ignores. These reports are kept only in memory.
+//!
+//! Invariant: the new directory of a recreated replica is not recorded before its partition has a
+//! leader. Until then the metadata shows the replica as offline, also to the next controller.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use ottla_log::metadata::image::directory::LOST;
+use ottla_log::metadata::image::{BrokerRegistration, PartitionRegistration};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::codec::{Reader, TaggedField, TaggedFields, Writer};
+use ottla_wire::protocol::messages::assign_replicas_to_dirs_request::PartitionData;
+
+use super::Controller;
+
+const LOG_END_TAG: u32 = 10_022;
+
+/// The end of a replica's log, which cannot change while the partition has no leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The partition's leader epoch when the log was read.
+    pub current_leader_epoch: i32,
+    /// The leader epoch of the last record, or -1.
+    pub last_epoch: i32,
+    pub offset: i64,
+}
+
+impl LogEnd {
+    pub fn add_to(self, fields: &mut TaggedFields) {
+        let mut writer = Writer::new();
+        writer.i32(self.current_leader_epoch);
+        writer.i32(self.last_epoch);
+        writer.i64(self.offset);
+        fields.push(TaggedField { tag: LOG_END_TAG, data: writer.into_bytes() });
+    }
+
+    fn from_fields(fields: &TaggedFields) -> Option<LogEnd> {
+        let field = fields.as_slice().iter().find(|field| field.tag == LOG_END_TAG)?;
+        let mut reader = Reader::new(field.data.clone());
+        Some(LogEnd { current_leader_epoch: reader.i32().ok()?, last_epoch: reader.i32().ok()?, offset: reader.i64().ok()? })
+    }
+}
+
+/// The last report of each replica, by topic id, partition index and broker id.
+pub(super) type ReplicaReports = BTreeMap<(Uuid, i32, i32), ReplicaReport>;
+
+pub(super) struct ReplicaReport {
+    broker_epoch: i64,
+    leader_epoch: i32,
+    log_end: Option<LogEnd>,
+    new_directory: Option<Uuid>,
+}
+
+/// A replica of a leaderless partition.
+#[derive(Clone, Copy)]
+pub(super) struct Candidate {
+    pub(super) id: i32,
+    /// The directory in which the replica was recreated, or `None` for a survivor.
+    pub(super) new_directory: Option<Uuid>,
+    /// Apache Kafka and earlier releases do not report it.
+    log_end: Option<LogEnd>,
+    is_online: bool,
+}
+
+impl Candidate {
+    fn is_recreated(&self) -> bool {
+        self.new_directory.is_some()
+    }
+
+    fn may_have_records(&self) -> bool {
+        self.log_end.map_or(!self.is_recreated(), |end| end.offset > 0)
+    }
+
+    /// A later epoch counts before a higher offset, because its leader replaced the older tail.
+    fn completeness(&self) -> impl Ord + use<> {
+        (self.may_have_records(), self.log_end.map(|end| (end.last_epoch, end.offset)), !self.is_recreated())
+    }
+}
+
+impl Controller {
+    /// Stores a broker's report of a replica, if the partition has other replicas and no leader.
+    /// Returns whether the replica is recreated, so that its directory must wait for a leader.
+    pub(super) fn store_report(&mut self, broker: &BrokerRegistration, directory: Uuid, topic_id: Uuid, reported: &PartitionData) -> bool {
+        let key = (topic_id, reported.partition_index, broker.id);
+        self.replica_reports.remove(&key);
+        let partition = self.image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(reported.partition_index));
+        let Some(partition) = partition.filter(|it| !it.has_leader() && it.replicas.len() > 1) else { return false };
+        let Some(old_directory) = partition.directory(broker.id).filter(|_| broker.has_online_directory(directory)) else { return false };
+
+        let log_end = LogEnd::from_fields(&reported.unknown_tagged_fields);
+        // A broker that starts without one of its logs leaves the ELR when it registers.
+        let is_eligible = partition.elr.contains(&broker.id);
+        let has_kept_log = match old_directory {
+            // The replica was handed over, or its directory was offline.
+            LOST => is_eligible || log_end.is_none_or(|end| end.offset > 0),
+            _ if broker.has_online_directory(old_directory) => true,
+            // The target directory of a move has failed.
+            _ => is_eligible && log_end.is_some_and(|end| end.offset > 0),
+        };
+
+        let leader_epoch = log_end.map_or(partition.leader_epoch, |end| end.current_leader_epoch);
+        let new_directory = (!has_kept_log).then_some(directory);
+        self.replica_reports.insert(key, ReplicaReport { broker_epoch: broker.epoch, leader_epoch, log_end, new_directory });
+        !has_kept_log
+    }
+
+    pub(super) fn remove_outdated_reports(&mut self) {
+        self.replica_reports.retain(|&(topic_id, index, _), report| {
+            let partition = self.image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(index));
+            partition.is_some_and(|partition| partition.leader_epoch == report.leader_epoch)
+        });
+    }
+
+    /// Returns a partition's replicas in order, with the reports that still apply.
+    pub(super) fn candidates(&self, topic_id: Uuid, index: i32, partition: &PartitionRegistration) -> Vec<Candidate> {
+        let candidate = |&id: &i32| {
+            let broker = self.image.cluster.broker(id);
+            let report = self.replica_reports.get(&(topic_id, index, id)).filter(|report| {
+                report.leader_epoch == partition.leader_epoch && broker.is_some_and(|broker| broker.epoch == report.broker_epoch)
+            });
+            let new_directory = report.and_then(|report| report.new_directory);
+            let directory = new_directory.or(partition.directory(id));
+            let is_online = broker.zip(directory).is_some_and(|(broker, dir)| broker.is_active() && broker.has_online_directory(dir));
+            Candidate { id, new_directory, log_end: report.and_then(|report| report.log_end), is_online }
+        };
+        partition.replicas.iter().map(candidate).collect()
+    }
+}
+
+/// Returns whether every replica that a regular election could choose is recreated.
+pub(super) fn are_eligible_replicas_recreated(partition: &PartitionRegistration, candidates: &[Candidate]) -> bool {
+    let eligible = [&partition.isr, &partition.elr, &partition.last_known_elr].into_iter().find(|ids| !ids.is_empty());
+    let is_eligible = |candidate: &&Candidate| eligible.is_some_and(|ids| ids.contains(&candidate.id));
+    candidates.iter().any(Candidate::is_recreated) && candidates.iter().filter(is_eligible).all(Candidate::is_recreated)
+}
+
+/// Returns the replica with the most complete log, if it is known and online.
+pub(super) fn most_complete(candidates: &[Candidate]) -> Option<Candidate> {
+    let with_records = || candidates.iter().filter(|it| it.may_have_records());
+    let is_known = with_records().count() == 1 || with_records().all(|it| it.log_end.is_some());
+    let best = candidates.iter().min_by_key(|it| Reverse((it.completeness(), it.is_online)))?;
+    (is_known && best.is_online).then_some(*best)
+}
+
+/// Returns the winner of an unclean election. Unless a replica is recreated, that is the first one
+/// that is online and not empty, so that an operator can choose it by reordering them, as in Kafka.
+pub(super) fn unclean_leader(candidates: &[Candidate]) -> Option<Candidate> {
+    let online = candidates.iter().copied().filter(|it| it.is_online);
+    if candidates.iter().any(Candidate::is_recreated) {
+        online.min_by_key(|it| Reverse(it.completeness()))
+    } else {
+        online.min_by_key(|it| !it.may_have_records())
+    }
+}

@@ -1,0 +1,71 @@
+//! Tests of a partition whose last leader returns with an empty disk.
+
+use test_support::cluster::Cluster;
+use test_support::programs::tool;
+
+use super::moves::run_ok;
+use super::placement::{await_output, create, run_tool};
+use super::*;
+
+const DESCRIBE: &str = "kafka-topics --describe --topic t";
+
+async fn write(cluster: &Cluster, text: &str) {
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    send(&producer, "t", 0, text).await;
+}
+
+/// Returns a cluster after a crash of all nodes. Node 1 has both records and is the only
+/// controller, node 2 has one record and is down, and node 3 was the leader and is empty.
+async fn lose_the_leaders_disk() -> Cluster {
+    let mut cluster = Cluster::new_unformatted();
+    let controller = free_address();
+    for node in &cluster.nodes {
+        let clients = format!("PLAINTEXT://127.0.0.1:{}", node.port);
+        node.add_properties(&format!("controller.quorum.voters=1@{controller}"));
+        node.add_properties(&match node.id {
+            1 => format!("listeners={clients},CONTROLLER://{controller}"),
+            _ => format!("listeners={clients}\nprocess.roles=broker"),
+        });
+    }
+    cluster = cluster.started();
+    create(&cluster, "t", "3:2:1");
+    write(&cluster, "first").await;
+    cluster.take(2).kill();
+    write(&cluster, "second").await;
+
+    cluster.take(1).kill();
+    cluster.take(3).kill();
+    std::fs::remove_dir_all(cluster.dir.path().join("data-3")).expect("removed");
+    cluster.format(3);
+    cluster.start_nodes(&[1]);
+    cluster.start_nodes(&[3]);
+    await_output(&cluster, DESCRIBE, |said| said.contains("LastKnownElr: 3"));
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_most_complete_survivor_leads_even_after_more_restarts() {
+    let mut cluster = lose_the_leaders_disk().await;
+    for id in [3, 1] {
+        assert_eq!(cluster.take(id.into()).terminate(), Some(0));
+        cluster.start_nodes(&[id]);
+    }
+    cluster.start_nodes(&[2]);
+
+    cluster.whole("t").await;
+    assert_eq!(run_ok(&cluster, "ottla consume t"), "first\nsecond\n");
+    cluster.stop_and_compare(&["t"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_election_that_health_recommends_keeps_the_survivors_records() {
+    let cluster = lose_the_leaders_disk().await;
+    let report: Value = serde_json::from_str(&run_tool(&cluster, "ottla health --output json").1).expect("JSON");
+    let offline = &report["checks"][2]["findings"][0];
+    assert!(offline["advice"].as_str().is_some_and(|advice| advice.contains("bring back broker 2.")), "{report}");
+
+    let command: Vec<&str> = offline["commands"][0].as_str().expect("a command").split(' ').collect();
+    tool(command[0], &command[1..]);
+    await_output(&cluster, "ottla consume t", |said| said == "first\nsecond\n");
+    write(&cluster, "third").await;
+}
