@@ -51,6 +51,8 @@ pub(crate) enum Fault {
     /// The operator takes a disk out of `log.dirs`, and later puts it back.
     UnlistedDisk,
     EmptyDisk,
+    /// All nodes are killed, and one returns with an empty disk, usually as the last.
+    EmptyDiskAfterCrash,
     /// A disk is rolled back to its content at the start of the round.
     OldDisk,
     /// The operator deletes a partition's directory on a stopped node.
@@ -131,6 +133,7 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::MissingDisk,
     Fault::UnlistedDisk,
     Fault::EmptyDisk,
+    Fault::EmptyDiskAfterCrash,
     Fault::OldDisk,
     Fault::DeletedReplica,
     Fault::Damage(FileKind::Segment),
@@ -306,6 +309,13 @@ impl FaultRound {
             }
             Fault::MissingDisk | Fault::UnlistedDisk | Fault::EmptyDisk | Fault::OldDisk | Fault::DeletedReplica => {
                 self.change_disk(world, index, fault)?;
+            }
+            Fault::EmptyDiskAfterCrash => {
+                everybody.iter().try_for_each(|&other| self.bring_down(world, Fault::Kill, other))?;
+                everybody.retain(|&other| other != index && !world.random.one_in(4));
+                everybody.into_iter().try_for_each(|other| world.start(other))?;
+                wait_random_time(world)?;
+                self.change_disk(world, index, Fault::EmptyDisk)?;
             }
             Fault::Damage(part) => self.damage(world, index, part, false)?,
             Fault::BadBlock => {
@@ -746,7 +756,8 @@ impl FaultRound {
         Ok(())
     }
 
-    /// Replaces the disks of a voter in a healthy cluster, sometimes misformatting them at first.
+    /// Replaces the disks of a voter in a healthy cluster or after a crash of all nodes, sometimes
+    /// misformatting them at first.
     pub(crate) fn replace_voter(&mut self, world: &mut World<'_>) -> Result<()> {
         let (index, voters) = (self.victim, &world.plan.controllers);
         if voters.len() < 3 || !voters.contains(&world.machines[index].node_id) {
@@ -754,6 +765,12 @@ impl FaultRound {
         }
         world.log_event("fault", &format!("the voter {} gets new disks", world.machines[index].host));
         world.checker.note_data_loss(world.machines[index].id(), DataLoss::Noticed);
+        if world.random.one_in(2) {
+            world.log_event("fault", "all nodes crash first");
+            let everybody = active_machines(world);
+            everybody.iter().for_each(|&other| world.kill(other));
+            everybody.into_iter().filter(|&other| other != index).try_for_each(|other| world.start(other))?;
+        }
         let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
         for format in [FormatMode::Standalone, FormatMode::Joining].into_iter().skip(usize::from(!is_mistaken)) {
             world.kill(index);

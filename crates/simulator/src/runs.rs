@@ -156,7 +156,7 @@ fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<boo
     let mut out = std::io::stdout();
     writeln!(
         out,
-        "{} minutes simulated in {} s: {} system calls, {} committed records, {} partitions in which Kafka permits a loss",
+        "{} minutes simulated in {} s: {} system calls, {} committed records, {} partitions with a permitted loss",
         sum(|it| it.simulated_ns) / SECOND / 60,
         elapsed.as_secs(),
         sum(|it| it.calls),

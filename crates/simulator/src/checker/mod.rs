@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::Result;
-use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
 use ottla_log::raft::quorum_state::QuorumState;
 use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::VoterSet;
@@ -41,6 +41,7 @@ use crate::damage::Damage;
 use crate::kernel::ProcessId;
 use crate::kernel::network::SocketId;
 use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, Report, Role, TIERING_TOPICS};
+use crate::plan::MIN_INSYNC_REPLICAS;
 use crate::violation::require;
 
 /// A topic ID and a partition index.
@@ -125,6 +126,17 @@ fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
     let mut former_leaders = changed_partitions(before, after).filter(|(_, _, old, new)| old.leader != new.leader).map(|it| it.2.leader);
     let all = || after.topics.iter().flat_map(|topic| topic.partitions.values());
     former_leaders.find(is_stopping).is_some_and(|id| all().any(|partition| partition.leader == id && partition.isr.len() > 1))
+}
+
+/// Returns whether a partition gets a leader although all eligible replicas have lost their disks.
+fn replaces_recreated_replica(image: &MetadataImage, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+    let has_lost_disk = |&id: &i32| match old.directory(id) {
+        // A replica that was handed over returns with its log.
+        Some(directory::LOST) => id != new.leader,
+        assigned => assigned.zip(image.cluster.broker(id)).is_some_and(|(assigned, broker)| !broker.has_online_directory(assigned)),
+    };
+    let eligible = [&old.isr, &old.elr, &old.last_known_elr].into_iter().find(|ids| !ids.is_empty());
+    !old.has_leader() && new.has_leader() && eligible.is_some_and(|ids| ids.iter().all(has_lost_disk))
 }
 
 impl InvariantChecker {
@@ -370,6 +382,9 @@ impl InvariantChecker {
                 let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
                 let dropped = returned.iter().find(is_dropped);
                 require!(dropped.is_none(), "a_clean_stop_counts", "{}-{index}: {dropped:?} has left the ELR", topic.name);
+                if replaces_recreated_replica(&after, old, new) && old.replicas.len() > 1 {
+                    self.record_coverage("elections after the last leader lost its disk");
+                }
                 if balancer::starts_balancer_move(&before, (&topic.name, index), old, new) {
                     self.record_coverage("moves of the balancer");
                     balancer::check_move(&format!("{}-{index}", topic.name), old, new)?;
@@ -390,7 +405,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// Returns whether this partition change could also lose committed records in Apache Kafka.
+    /// Returns whether this partition change is allowed to lose committed records.
     fn may_lose(&self, image: &MetadataImage, topic: &str, index: i32, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
         if !new.has_leader() || new.leader_epoch == old.leader_epoch {
             return false;
@@ -398,9 +413,18 @@ impl InvariantChecker {
         let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
         let is_synced = self.syncs_all || image.configs.value(&ConfigResource::topic(topic), "flush.messages") == Some("1");
-        let has_lost_data = self.is_replica_damaged(new.leader, topic, index)
-            || self.amnesia.get(&new.leader).is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced);
-        (is_unclean && self.elects_uncleanly) || (is_last_resort && has_lost_data)
+        let has_lost_data = |id: i32| {
+            self.is_replica_damaged(id, topic, index)
+                || self.amnesia.get(&id).is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
+        };
+        let may_lack_records = if replaces_recreated_replica(image, old, new) {
+            // The most complete log must win, so a record is lost only with all its copies.
+            let copies = MIN_INSYNC_REPLICAS.min(old.replicas.len() - old.adding_replicas.len());
+            self.elects_uncleanly || old.replicas.iter().filter(|&&id| has_lost_data(id)).count() >= copies
+        } else {
+            has_lost_data(new.leader)
+        };
+        (is_unclean && self.elects_uncleanly) || (is_last_resort && may_lack_records)
     }
 
     /// Creates reference logs for new partitions, and records what their configs allow to be
