@@ -119,7 +119,7 @@ async fn the_compacted_logs_of_c0067251_are_readable_from_every_offset() {
                 assert_has(&node, &format!("{topic} --partition 0 --offset {start}"), expected).await;
 
                 // KafkaJS and kafka-go repeat a fetch forever if it returns no record.
-                assert!(!values(&node.connect().fetch(topic, 0, start.try_into().expect("an offset"))).is_empty(), "{topic} at {start}");
+                assert!(!values(&node.connect().fetch(topic, 0, start.into())).is_empty(), "{topic} at {start}");
             }
         }
         assert_eq!(node.terminate(), Some(0));
