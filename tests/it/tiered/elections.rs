@@ -361,6 +361,28 @@ fn a_fully_offloaded_replica_resumes_at_the_remote_end_offset() {
 }
 
 #[test]
+fn a_stale_survivor_continues_after_the_uploads_of_a_lost_disk() {
+    let mut tiered = TieredCluster::start(3, &[DELAY]);
+    // The first upload creates the remote log metadata topic, which needs all brokers to be up.
+    tiered.fill("first", "1");
+    tiered.create("t", "2:3", &[KEEPS_ALL]);
+    tiered.produce("t", 0..3);
+    stop(&mut tiered, 3);
+    tiered.produce("t", 3..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+
+    stop(&mut tiered, 2);
+    std::fs::remove_dir_all(tiered.data(2)).expect("removed");
+    tiered.format(2);
+    tiered.start_node(3);
+    tiered.start_node(2);
+
+    await_isr(&tiered, "t", &[2, 3]);
+    assert_eq!(offsets(&tiered, "t"), (0, 30));
+    tiered.assert_has("t", 0..30);
+}
+
+#[test]
 fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_back() {
     let mut tiered = TieredCluster::start(3, &[DELAY, "remote.backup.enable=true", "remote.backup.interval.ms=200"]);
     // The first upload creates the remote log metadata topic, which needs all brokers to be up.

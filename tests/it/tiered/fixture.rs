@@ -82,9 +82,13 @@ impl TieredCluster {
             );
             std::fs::write(tiered.properties(id), text).expect("written");
             tiered.configure(id, settings);
-            tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &tiered.properties(id)]);
+            tiered.format(id);
         }
         tiered
+    }
+
+    pub(crate) fn format(&self, id: usize) {
+        tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &self.properties(id)]);
     }
 
     pub(crate) fn properties(&self, id: usize) -> String {

@@ -1,7 +1,7 @@
 //! Replica-to-directory assignments (KIP-858). Source: Kafka's `ReplicationControlManager`.
 
-use ottla_log::metadata::image::BrokerRegistration;
 use ottla_log::metadata::image::directory::LOST;
+use ottla_log::metadata::image::{BrokerRegistration, ConfigResource, LeaderRecoveryState};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -94,7 +94,15 @@ impl Controller {
         // A change sets one directory, so a recreated replica is elected by its own request.
         let is_online = broker.has_online_directory(directory);
         let successor = successor.filter(|it| if it.id == broker.id { is_online } else { it.new_directory.is_none() });
-        if needs_leader && successor.is_none() {
+
+        // A survivor that takes over a tiered partition must still see this replica as offline. That
+        // makes it look for the records that only the lost disk and remote storage had.
+        let is_survivor_recovering = match successor {
+            Some(successor) => successor.id != broker.id,
+            None => partition.has_leader() && partition.leader_recovery_state != LeaderRecoveryState::Recovered,
+        };
+        let stays_offline = is_survivor_recovering && !self.has_online_replica(partition, broker.id) && self.is_tiered(&topic.name);
+        if (needs_leader || stays_offline) && successor.is_none() {
             // Brokers retry the assignment, including Apache Kafka's.
             return Err(ErrorCode::LeaderNotAvailable);
         }
@@ -111,12 +119,17 @@ impl Controller {
         let change = PartitionChange {
             election: if successor.is_some() { Election::Unclean } else { Election::Online },
             target_isr: partition.isr.iter().copied().filter(|&id| is_online || id != broker.id).collect(),
-            target_directory: Some((broker.id, directory)),
+            target_directory: (!stays_offline).then_some((broker.id, directory)),
             // Differs: Kafka keeps a replica in the ELR after it is recreated on a new disk.
             unclean_shutdown: if is_recreated { vec![broker.id] } else { Vec::new() },
             ..change
         };
         records.extend(change.build());
-        Ok(())
+        if stays_offline { Err(ErrorCode::LeaderNotAvailable) } else { Ok(()) }
+    }
+
+    fn is_tiered(&self, topic: &str) -> bool {
+        let enable = self.image.configs.value(&ConfigResource::topic(topic), "remote.storage.enable");
+        enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 }

@@ -81,7 +81,7 @@ impl<L: ReplicaLog> State<L> {
             || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
         // With one replica, nothing else would reveal that the disk was rolled back.
         let is_alone = registration.replicas.len() == 1;
-        let must_ask = !is_trusted && (is_alone || self.may_lack_log_tail(log)) && has_tiered();
+        let must_ask = !is_trusted && (is_alone || self.may_lack_log_tail(log) || self.replaces_lost_disk(host)) && has_tiered();
         match must_ask {
             true => TierStatus::AwaitsStore,
             false if is_clean || self.tier_status == TierStatus::ElectedFromIsr => TierStatus::ElectedFromIsr,
@@ -91,6 +91,17 @@ impl<L: ReplicaLog> State<L> {
 
     fn is_unclean(&self) -> bool {
         self.registration.leader_recovery_state != LeaderRecoveryState::Recovered && self.registration.replicas.len() > 1
+    }
+
+    /// Returns whether this replica was elected from outside the ISR while another one's disk is
+    /// lost. That replica may have uploaded records that this log lacks.
+    fn replaces_lost_disk(&self, host: &Host) -> bool {
+        let image = host.image();
+        let has_lost_disk = |&id: &i32| {
+            let placement = image.cluster.broker(id).zip(self.registration.directory(id));
+            placement.is_some_and(|(broker, directory)| !broker.has_online_directory(directory))
+        };
+        self.is_unclean() && self.registration.replicas.iter().any(has_lost_disk)
     }
 
     fn may_lack_log_tail(&self, log: &L) -> bool {
