@@ -16,9 +16,13 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::MetadataRequest;
+use tokio::time::{Instant, timeout};
 
 /// How long an unresponsive leader may delay requests to the other leaders.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a leader may then take to show that it is responsive.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The partitions to read, as found in the metadata.
 #[derive(Clone, Debug, Default)]
@@ -173,24 +177,45 @@ pub(super) struct Offsets {
     pub(super) unknown: BTreeSet<TopicPartition>,
 }
 
-/// Sends ListOffsets to all leaders. A missing or slow leader does not delay the others.
+/// Sends ListOffsets to all leaders. Skips missing and unresponsive leaders, but waits for one that
+/// is still loading its partitions, as after the creation of a large topic.
 pub(super) async fn list_offsets<'a>(
     consumer: &Consumer,
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     place: OffsetSpec,
 ) -> Result<Offsets, ClientError> {
-    let specs = partitions.into_iter().map(|partition| (partition.clone(), place)).collect_map();
-    let mut offsets = Offsets::default();
-    for (partition, listed) in consumer.available_offsets(&specs, with_latency_allowance(consumer.cluster(), LEADER_TIMEOUT)).await {
-        match listed {
-            Ok(listed) => _ = offsets.known.insert(partition, listed.offset),
-            Err(error) if error.recovery().is_retriable() || matches!(error, ClientError::TimedOut { .. }) => {
-                offsets.unknown.insert(partition);
+    let deadline = Instant::now() + consumer.cluster().call_timeout();
+    let limit = with_latency_allowance(consumer.cluster(), LEADER_TIMEOUT);
+    let mut offsets = Offsets { known: BTreeMap::new(), unknown: partitions.into_iter().cloned().collect_set() };
+    loop {
+        let specs = offsets.unknown.iter().map(|partition| (partition.clone(), place)).collect_map();
+        let mut timed_out = None;
+        for (partition, listed) in consumer.available_offsets(&specs, limit).await {
+            match listed {
+                Ok(listed) => {
+                    offsets.unknown.remove(&partition);
+                    offsets.known.insert(partition, listed.offset);
+                }
+                Err(ClientError::TimedOut { .. }) => timed_out = Some(partition),
+                Err(error) if error.recovery().is_retriable() => {}
+                Err(error) => return Err(error),
             }
-            Err(error) => return Err(error),
+        }
+
+        match timed_out {
+            Some(partition) if Instant::now() < deadline && has_responsive_leader(consumer, &partition).await => {}
+            _ => return Ok(offsets),
         }
     }
-    Ok(offsets)
+}
+
+async fn has_responsive_leader(consumer: &Consumer, partition: &TopicPartition) -> bool {
+    let cluster = consumer.cluster();
+    let probe = async {
+        let (leader, _) = cluster.leader(partition).await?;
+        cluster.send_to(leader, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() }).await
+    };
+    matches!(timeout(with_latency_allowance(cluster, PROBE_TIMEOUT), probe).await, Ok(Ok(_)))
 }
 
 /// Fetches the end offsets, capped at `limit`.

@@ -42,7 +42,7 @@ impl ReadLoop<'_> {
         }
         self.init_notices(session, &found.all).await;
         if let (StartPosition::Tail(count), false) = (self.start, self.request.by_group) {
-            return self.print_tail(session, &found.all, count).await;
+            return self.print_tail(session, &found, count).await;
         }
 
         // Assign first, so that the consumer looks up its positions during the lookup of the ends.
@@ -84,6 +84,9 @@ impl ReadLoop<'_> {
         self.consumer.assign(all.iter().cloned());
         // The consumer resolves each partition's offset as soon as it has a leader.
         match self.start {
+            // A seek would repeat the lookup that the consumer may have started already.
+            StartPosition::Earliest
+                if self.request.config.string("auto.offset.reset") == Some("earliest") && self.assignment.group.is_empty() => {}
             StartPosition::Earliest => self.consumer.seek_to_beginning(&all)?,
             StartPosition::Latest => self.consumer.seek_to_end(&all)?,
             StartPosition::Time(time) => self.consumer.seek_to_time(&all, time)?,
@@ -181,7 +184,8 @@ impl ReadLoop<'_> {
     }
 
     /// Prints the last records of all partitions together, then sets the positions after them.
-    async fn print_tail(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), EndReason> {
+    async fn print_tail(&mut self, session: &mut Session, found: &FoundPartitions, count: i64) -> Result<(), EndReason> {
+        let all = &found.all;
         let mut ends = partitions::fetch_end_offsets(self.consumer, all, self.request.end_offset).await?;
         if let Some(to) = self.request.to.filter(|to| *to <= now_ms()) {
             tail::clamp_ends_to_time(self.consumer, &mut ends.known, to).await?;
@@ -205,7 +209,8 @@ impl ReadLoop<'_> {
         if self.request.has_fixed_end() {
             return Err(if missing.is_empty() { EndReason::Done } else { EndReason::Failed(leaderless_error(&missing)) });
         }
-        if !missing.is_empty() {
+        // There was already a warning about leaderless partitions.
+        if !missing.is_subset(&found.leaderless) {
             session.warn(format_args!("only new records are read from {}: no leader responded", partitions::format_partitions(&missing)));
         }
         self.consumer.assign(all.iter().cloned());
