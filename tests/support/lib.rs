@@ -19,6 +19,7 @@ pub mod http;
 pub mod ports;
 pub mod process;
 pub mod programs;
+pub mod proxy;
 pub mod records;
 pub mod wait;
 pub mod watchdog;

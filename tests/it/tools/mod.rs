@@ -24,6 +24,7 @@ mod copy;
 mod copying;
 mod delegation_tokens;
 mod delete_records;
+mod distance;
 mod dry_run;
 mod dump_log;
 mod features;

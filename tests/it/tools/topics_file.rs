@@ -133,7 +133,11 @@ async fn requests_are_batched_within_the_controllers_limit() {
     assert_eq!(["CreateTopics", "DescribeTopicPartitions"].map(requests), [9.0, 4.0]);
     run_ok(apply(&broker, "--execute", &file(20, "partitions: 1"))).await;
     run_ok(apply(&broker, "--execute", &file(20, "partitions: 2, configs: {segment.ms: 1h}"))).await;
-    assert_eq!(["DescribeConfigs", "IncrementalAlterConfigs", "CreatePartitions"].map(requests), [1.0, 2.0, 2.0]);
+    assert_eq!(
+        ["DescribeConfigs", "IncrementalAlterConfigs", "CreatePartitions"].map(requests),
+        [2.0, 2.0, 2.0],
+        "topics are described before and after the change"
+    );
 }
 
 #[tokio::test]
