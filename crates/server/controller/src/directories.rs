@@ -8,6 +8,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use ottla_wire::protocol::messages::*;
 
+use super::config_names::REMOTE_STORAGE_ENABLE;
 use super::partition_change::{Election, PartitionChange};
 use super::replica_reports::{are_eligible_replicas_recreated, most_complete, unclean_leader};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
@@ -129,7 +130,7 @@ impl Controller {
     }
 
     fn is_tiered(&self, topic: &str) -> bool {
-        let enable = self.image.configs.value(&ConfigResource::topic(topic), "remote.storage.enable");
+        let enable = self.image.configs.value(&ConfigResource::topic(topic), REMOTE_STORAGE_ENABLE);
         enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 }
