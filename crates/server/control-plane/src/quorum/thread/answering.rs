@@ -28,9 +28,7 @@ impl QuorumThread {
     pub(super) fn answer(&mut self, request: PeerRequest) -> Result<(), QuorumError> {
         match request {
             PeerRequest::Vote { asked, reply } => {
-                let is_empty = asked.log_end.end_offset == 0;
-                self.note_peer_log(asked.candidate.id, is_empty);
-                if is_empty && !asked.pre_vote && self.bootstrap_wait.is_some() {
+                if self.withholds_vote(&asked) {
                     // Without a reply the candidate gets BROKER_NOT_AVAILABLE and asks again. A
                     // denial would cost it an election timeout, although the wait may end at once.
                     return Ok(());

@@ -2,13 +2,15 @@
 //! empty too. A node that formats itself cannot tell a first start from a lost disk. Not in Kafka.
 //!
 //! The voter asks with pre-votes, which change no state, and which Kafka and ottla grant to an empty
-//! log only if their own is empty. Meanwhile it follows any leader, and votes for any candidate
-//! that has records. Nothing is stored, so the wait begins again after a restart.
+//! log only if their own is empty. Meanwhile it follows any leader. It votes only for the most
+//! complete log of all voters, because its lost disk may have been part of the last majority.
+//! Nothing is stored, so the wait begins again after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use ottla_log::raft::election::VoteAsked;
+use ottla_log::raft::engine::LogEnd;
 use ottla_wire::internal::Collect;
 
 use super::QuorumThread;
@@ -26,6 +28,8 @@ const CANDIDACY_STEP_MS: u64 = 100;
 pub(super) struct BootstrapWait {
     /// Whether each node's log was empty when this one last heard from it.
     is_empty: BTreeMap<i32, bool>,
+    /// The log of each node that has asked for a vote, as every voter without a leader does.
+    log_ends: BTreeMap<i32, LogEnd>,
     /// When voters that have not answered are no longer waited for, in monotonic milliseconds.
     deadline_ms: u64,
     next_request_ms: u64,
@@ -41,6 +45,7 @@ impl QuorumThread {
         let now = self.clock.monotonic_ms();
         self.bootstrap_wait = Some(BootstrapWait {
             is_empty: BTreeMap::new(),
+            log_ends: BTreeMap::new(),
             deadline_ms: now.saturating_add(timeout_ms),
             next_request_ms: now,
             next_notice_ms: now + FIRST_NOTICE_MS,
@@ -54,6 +59,21 @@ impl QuorumThread {
             wait.is_empty.insert(node_id, is_empty);
             self.advance_bootstrap_wait();
         }
+    }
+
+    /// Records a candidate's log, and returns whether this node must not answer its request yet.
+    pub(super) fn withholds_vote(&mut self, asked: &VoteAsked) -> bool {
+        let is_empty = asked.log_end.end_offset == 0;
+        self.note_peer_log(asked.candidate.id, is_empty);
+        let Some(wait) = &mut self.bootstrap_wait else { return false };
+        wait.log_ends.insert(asked.candidate.id, asked.log_end);
+        if is_empty {
+            // The pre-vote of an empty node is its question whether this one is empty too.
+            return !asked.pre_vote;
+        }
+
+        let may_have_more = |id| wait.is_empty.get(&id) != Some(&true) && wait.log_ends.get(&id).is_none_or(|end| *end > asked.log_end);
+        self.clock.monotonic_ms() < wait.deadline_ms && self.engine.other_voters().iter().any(|voter| may_have_more(voter.id))
     }
 
     /// Returns whether the engine may get ticks, which start its elections.
@@ -93,7 +113,7 @@ impl QuorumThread {
             let known = if cluster_exists { "has" } else { "may have" };
             tracing::warn!(
                 "this node is empty and waits for {nodes}, because another voter {known} the cluster's metadata; start all voters, or set \
-                 {BOOTSTRAP_TIMEOUT}=0 to start a new cluster without them"
+                 {BOOTSTRAP_TIMEOUT}=0 to go ahead without them"
             );
         }
 

@@ -104,7 +104,7 @@ async fn the_time_limit_does_not_apply_after_a_voter_has_shown_its_metadata() {
         };
         let other_empty_voter = 4 - index as i32;
         if has_heard {
-            ask(1, 50, true).await.expect("answered");
+            assert!(ask(1, 50, true).await.is_none(), "the third voter may have more");
         }
 
         assert!(ask(other_empty_voter, 0, false).await.is_none());
@@ -113,6 +113,27 @@ async fn the_time_limit_does_not_apply_after_a_voter_has_shown_its_metadata() {
         assert_eq!(is_granted, !has_heard);
         node.controller.close().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_voter_votes_only_for_the_most_complete_log_until_its_time_limit() {
+    let cluster = Cluster::format(3, 0, &[(BOOTSTRAP_TIMEOUT, "30000"), STATIC]).await;
+    let clock = Arc::new(ottla_wire::common::clock::ManualClock::new(0));
+    let (parts, quorum) = cluster.open_with_clock(2, Arc::clone(&clock) as _).expect("opened");
+    let node = parts.start(quorum, None, Vec::new()).expect("started");
+    let is_granted = async |id, end_offset| {
+        let (candidate, log_end) = (ReplicaKey { id, directory_id: Uuid::ZERO }, LogEnd { last_epoch: 1, end_offset });
+        let response = node.controller.vote(VoteAsked { epoch: 1, candidate, voter: None, log_end, pre_vote: true }).await;
+        response.is_some_and(|response| response.answer.granted)
+    };
+
+    assert!(!is_granted(1, 50).await, "node 2 has not answered");
+    assert!(is_granted(2, 60).await);
+    assert!(!is_granted(1, 50).await, "node 2 has more");
+
+    clock.advance(30_000);
+    assert!(is_granted(1, 50).await);
+    node.controller.close().await;
 }
 
 /// Lets two empty voters start a second history, and returns a voter and an observer of the first.
