@@ -16,7 +16,7 @@ async fn write(cluster: &Cluster, text: &str) {
 
 /// Returns a cluster after a crash of all nodes. Node 1 has both records and is the only
 /// controller, node 2 has one record and is down, and node 3 was the leader and is empty.
-async fn lose_the_leaders_disk() -> Cluster {
+async fn lose_the_leaders_disk(keeps_directory_id: bool) -> Cluster {
     let mut cluster = Cluster::new_unformatted();
     let controller = free_address();
     for node in &cluster.nodes {
@@ -35,8 +35,13 @@ async fn lose_the_leaders_disk() -> Cluster {
 
     cluster.take(1).kill();
     cluster.take(3).kill();
+    let meta_path = cluster.dir.path().join("data-3/meta.properties");
+    let old_meta = std::fs::read(&meta_path).expect("read");
     std::fs::remove_dir_all(cluster.dir.path().join("data-3")).expect("removed");
     cluster.format(3);
+    if keeps_directory_id {
+        std::fs::write(meta_path, old_meta).expect("written");
+    }
     cluster.start_nodes(&[1]);
     cluster.start_nodes(&[3]);
     await_output(&cluster, DESCRIBE, |said| said.contains("LastKnownElr: 3"));
@@ -45,7 +50,16 @@ async fn lose_the_leaders_disk() -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_most_complete_survivor_leads_even_after_more_restarts() {
-    let mut cluster = lose_the_leaders_disk().await;
+    assert_survivor_leads(lose_the_leaders_disk(false).await).await;
+}
+
+/// Formatting with `--initial-controllers` gives every new disk of a node the same id.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_disk_with_the_old_directory_id_does_not_lead() {
+    assert_survivor_leads(lose_the_leaders_disk(true).await).await;
+}
+
+async fn assert_survivor_leads(mut cluster: Cluster) {
     for id in [3, 1] {
         assert_eq!(cluster.take(id.into()).terminate(), Some(0));
         cluster.start_nodes(&[id]);
@@ -59,7 +73,7 @@ async fn the_most_complete_survivor_leads_even_after_more_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_election_that_health_recommends_keeps_the_survivors_records() {
-    let cluster = lose_the_leaders_disk().await;
+    let cluster = lose_the_leaders_disk(false).await;
     let report: Value = serde_json::from_str(&run_tool(&cluster, "ottla health --output json").1).expect("JSON");
     let offline = &report["checks"][2]["findings"][0];
     assert!(offline["advice"].as_str().is_some_and(|advice| advice.contains("bring back broker 2.")), "{report}");

@@ -25,6 +25,7 @@ use super::config_names::{MIN_ISR, UNCLEAN_ELECTION};
 use super::configs::{CORDONED_LOG_DIRS, config_record};
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
+use super::replica_reports::EMPTY_BROKER_EPOCH;
 use super::sessions::{BrokerState, HandoverPace};
 use super::{Controller, ControllerResult};
 
@@ -130,6 +131,9 @@ impl Controller {
             existing => {
                 let clean = existing.is_some_and(|existing| existing.epoch == request.previous_broker_epoch);
                 self.handle_broker_shutdown(id, clean, &mut records);
+                if request.previous_broker_epoch == EMPTY_BROKER_EPOCH {
+                    self.mark_replicas_lost(id, &record.log_dirs, &mut records);
+                }
                 record.broker_epoch = self.next_offset;
                 self.sessions.remove(id);
             }

@@ -13,13 +13,19 @@ use std::collections::BTreeMap;
 
 use ottla_log::metadata::image::directory::LOST;
 use ottla_log::metadata::image::{BrokerRegistration, PartitionRegistration};
+use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::codec::{Reader, TaggedField, TaggedFields, Writer};
+use ottla_wire::protocol::messages::PartitionChangeRecord;
 use ottla_wire::protocol::messages::assign_replicas_to_dirs_request::PartitionData;
 
 use super::Controller;
 
 const LOG_END_TAG: u32 = 10_022;
+
+/// The previous broker epoch of a broker that has started without any log. Apache Kafka and earlier
+/// releases take it for an unclean shutdown. Kafka uses -1 and -2 itself.
+pub const EMPTY_BROKER_EPOCH: i64 = -3;
 
 /// The end of a replica's log, which cannot change while the partition has no leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +90,26 @@ impl Candidate {
 }
 
 impl Controller {
+    /// Takes the replicas of an empty broker offline where no other broker leads. A new disk
+    /// normally does that with its new id, but `--initial-controllers` gives it the old one.
+    pub(super) fn mark_replicas_lost(&self, broker_id: i32, log_dirs: &[Uuid], records: &mut Vec<VersionedRecord>) {
+        for topic in self.image.topics.iter() {
+            for (&partition_id, partition) in topic.partitions.iter() {
+                let has_other_leader = partition.has_leader() && partition.leader != broker_id;
+                let looks_online = partition.directory(broker_id).is_some_and(|id| log_dirs.contains(&id));
+                if has_other_leader || !looks_online || partition.replicas.len() == 1 {
+                    continue;
+                }
+
+                let placements = partition.replicas.iter().zip(&partition.directories);
+                let directories = placements.map(|(&id, &directory)| if id == broker_id { LOST } else { directory }).collect();
+                let record =
+                    PartitionChangeRecord { topic_id: topic.id, partition_id, directories: Some(directories), ..Default::default() };
+                records.push(VersionedRecord::new(record, self.metadata_version().partition_record_version()));
+            }
+        }
+    }
+
     /// Stores a broker's report of a replica, if the partition has other replicas and no leader.
     /// Returns whether the replica is recreated, so that its directory must wait for a leader.
     pub(super) fn store_report(&mut self, broker: &BrokerRegistration, directory: Uuid, topic_id: Uuid, reported: &PartitionData) -> bool {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_control_plane::controller_link::heartbeat_trigger::{directories_request, unreported_directories};
-use ottla_controller::replica_reports::LogEnd;
+use ottla_controller::replica_reports::{EMPTY_BROKER_EPOCH, LogEnd};
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{MetadataImage, directory};
@@ -27,13 +27,17 @@ pub(super) const MAX_PER_REQUEST: usize = 2250;
 /// How often the directories are compared with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the broker epoch of the last clean shutdown, or -1 if records may have been lost since.
-/// `image` is the local metadata from before this startup.
+/// Returns the broker epoch of the last clean shutdown, or a negative one if records may have been
+/// lost since. `image` is the local metadata from before this startup.
 ///
 /// Differs: Kafka checks only the directories still in `log.dirs`, so it may elect a replica whose
 /// log was recreated empty or has missing records.
 pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> i64 {
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
+    if epoch < 0 && !log_dirs.has_offline_directory() && log_dirs.logs().is_empty() {
+        return EMPTY_BROKER_EPOCH;
+    }
+
     let last_registration = image.cluster.broker(broker_id).filter(|own| own.epoch == epoch);
     let mut assigned = image.topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(move |(&index, partition)| {
