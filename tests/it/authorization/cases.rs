@@ -248,7 +248,8 @@ fn group_cases(id: Uuid) -> Vec<Case> {
             groups[{ group_id: "g", topics[{ topic_name: "t", partitions = vec![0] }] }]
         })),
         case(&[(Read, G)], request!(ShareFetchRequest { group_id: "g", member_id: "m" })),
-        case(&[(Read, G)], request!(ShareAcknowledgeRequest { group_id: "g", member_id: "m", share_session_epoch = 1 })),
+        // The session of "m" ends some time after its connection, so its response would be a race.
+        case(&[(Read, G)], request!(ShareAcknowledgeRequest { group_id: "g", member_id: "other", share_session_epoch = 1 })),
         case(&[(Delete, G), (Read, T)], request!(DeleteShareGroupOffsetsRequest {
             group_id: "g", topics[{ topic_name: "t" }]
         })),

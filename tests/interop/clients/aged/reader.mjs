@@ -5,6 +5,12 @@ const { Kafka, logLevel } = createRequire(import.meta.url)("kafkajs");
 const [bootstrap, ...positions] = process.argv.slice(2);
 const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING });
 
+// A consumer that starts while its coordinator is loading crashes, and then forgets its seek.
+const admin = kafka.admin();
+await admin.connect();
+await admin.describeGroups(["aged"]);
+await admin.disconnect();
+
 for (const position of positions) {
   const [topic, offset] = position.split(":");
   const consumer = kafka.consumer({ groupId: position, readUncommitted: true, maxWaitTimeInMs: 50 });
