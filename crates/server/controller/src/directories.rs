@@ -1,7 +1,7 @@
 //! Replica-to-directory assignments (KIP-858). Source: Kafka's `ReplicationControlManager`.
 
 use ottla_log::metadata::image::directory::LOST;
-use ottla_log::metadata::image::{BrokerRegistration, ConfigResource, LeaderRecoveryState};
+use ottla_log::metadata::image::{BrokerRegistration, ConfigResource};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -100,7 +100,7 @@ impl Controller {
         // makes it look for the records that only the lost disk and remote storage had.
         let is_survivor_recovering = match successor {
             Some(successor) => successor.id != broker.id,
-            None => partition.has_leader() && partition.leader_recovery_state != LeaderRecoveryState::Recovered,
+            None => self.awaits_first_fetch(topic_id, partition, reported),
         };
         let stays_offline = is_survivor_recovering && !self.has_online_replica(partition, broker.id) && self.is_tiered(&topic.name);
         if (needs_leader || stays_offline) && successor.is_none() {

@@ -114,9 +114,9 @@ impl Controller {
     /// Returns whether the replica is recreated, so that its directory must wait for a leader.
     pub(super) fn store_report(&mut self, broker: &BrokerRegistration, directory: Uuid, topic_id: Uuid, reported: &PartitionData) -> bool {
         let key = (topic_id, reported.partition_index, broker.id);
-        self.replica_reports.remove(&key);
         let partition = self.image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(reported.partition_index));
         let Some(partition) = partition.filter(|it| !it.has_leader() && it.replicas.len() > 1) else { return false };
+        self.replica_reports.remove(&key);
         let Some(old_directory) = partition.directory(broker.id).filter(|_| broker.has_online_directory(directory)) else { return false };
 
         let log_end = LogEnd::from_fields(&reported.unknown_tagged_fields);
@@ -134,6 +134,15 @@ impl Controller {
         let new_directory = (!has_kept_log).then_some(directory);
         self.replica_reports.insert(key, ReplicaReport { broker_epoch: broker.epoch, leader_epoch, log_end, new_directory });
         !has_kept_log
+    }
+
+    /// Returns whether a replica is still empty, although the current leader had records when it was
+    /// elected. Once the replica has fetched some, that leader must have seen its election.
+    pub(super) fn awaits_first_fetch(&self, topic_id: Uuid, partition: &PartitionRegistration, reported: &PartitionData) -> bool {
+        let is_empty = LogEnd::from_fields(&reported.unknown_tagged_fields).is_some_and(|end| end.offset == 0);
+        let leader_report = self.replica_reports.get(&(topic_id, reported.partition_index, partition.leader));
+        let leader_end = leader_report.and_then(|report| report.log_end);
+        is_empty && leader_end.is_some_and(|end| end.offset > 0 && end.current_leader_epoch == partition.leader_epoch - 1)
     }
 
     pub(super) fn remove_outdated_reports(&mut self) {

@@ -337,7 +337,7 @@ mod tests {
             min_one_message: true,
             isolation: FetchIsolation::LogEnd,
         };
-        assert_eq!(partition.read(&old, &params).err(), Some(ErrorCode::KafkaStorageError));
+        assert_eq!(partition.read(&old, &params, ReplicaLog::read).err(), Some(ErrorCode::KafkaStorageError));
         assert!(partition.fetch(&params).is_ok());
     }
 }
