@@ -312,6 +312,6 @@ mod tests {
         }
         assert_eq!((epoch_with(present, &[2]), epoch_with(present, &[1])), (42, -1));
         std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
-        assert_eq!(epoch(present), -1);
+        assert_eq!(epoch(present), EMPTY_BROKER_EPOCH);
     }
 }
