@@ -1,32 +1,22 @@
 //! Percent-encoding for URLs and forms.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+const ALWAYS_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+const ESCAPED_IN_FORMS: &AsciiSet = &ALWAYS_ESCAPED.remove(b'*');
+const ESCAPED_IN_URIS: &AsciiSet = &ALWAYS_ESCAPED.remove(b'~');
+
 /// Encodes a value of a form, as Java's `URLEncoder` does.
 pub(crate) fn form_encode(text: &str) -> String {
-    encode(text, b".-*_").replace("%20", "+")
+    utf8_percent_encode(text, ESCAPED_IN_FORMS).to_string().replace("%20", "+")
 }
 
 /// Escapes all but the unreserved characters of RFC 3986.
 pub(crate) fn uri_encode(text: &str) -> String {
-    encode(text, b".-~_")
-}
-
-fn encode(text: &str, kept: &[u8]) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || kept.contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    utf8_percent_encode(text, ESCAPED_IN_URIS).to_string()
 }
 
 /// Percent-decodes `text`, leaving invalid escapes unchanged.
 pub(crate) fn decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let escaped = part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escaped.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

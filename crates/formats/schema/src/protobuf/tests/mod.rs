@@ -11,6 +11,8 @@ mod texts;
 
 use std::sync::Arc;
 
+use prost_reflect::{DescriptorPool, FileDescriptor};
+
 use crate::{Codec, CodecOptions, Dependency, Schema, SchemaError, SchemaType, Strictness};
 
 fn try_parse(text: &str, dependencies: &[(&str, &str)]) -> Result<Arc<dyn Schema>, SchemaError> {
@@ -24,6 +26,12 @@ fn parse(text: &str) -> Arc<dyn Schema> {
 
 fn proto3(declarations: &str) -> Arc<dyn Schema> {
     parse(&format!("syntax = \"proto3\"; {declarations}"))
+}
+
+/// Loads a file that was compiled with `protoc -o NAME.binpb NAME.proto` in the folder `compiled`.
+fn compiled_file(descriptor_set: &[u8]) -> FileDescriptor {
+    let pool = DescriptorPool::decode(descriptor_set).unwrap();
+    pool.files().next().unwrap()
 }
 
 fn plain_json_codec(schema: &dyn Schema) -> Box<dyn Codec> {

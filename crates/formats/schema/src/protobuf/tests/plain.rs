@@ -7,26 +7,11 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use prost::Message as _;
-use prost_reflect::{DescriptorPool, DynamicMessage};
-use protox::file::{File, FileResolver};
+use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
 
-use super::{decode_to_json, encode_json, parse, plain_json_codec, proto3};
+use super::{compiled_file, decode_to_json, encode_json, parse, plain_json_codec, proto3};
 use crate::CodecOptions;
-
-struct Source(&'static str);
-
-impl FileResolver for Source {
-    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        File::from_source(name, self.0)
-    }
-}
-
-fn compile(text: &'static str) -> DescriptorPool {
-    // Rebuild the descriptor pool, because the compiler's own pool ignores the `packed` option.
-    let files = protox::Compiler::with_file_resolver(Source(text)).open_file("m.proto").unwrap().file_descriptor_set();
-    DescriptorPool::from_file_descriptor_set(files).unwrap()
-}
 
 #[test]
 fn only_confluent_style_json_adds_defaults_escapes_and_hides_fields() {
@@ -72,7 +57,7 @@ fn an_any_of_an_unknown_type_keeps_its_bytes() {
 
 #[test]
 fn a_group_is_read_with_the_text_of_its_descriptor() {
-    let file = compile("message M { optional group G = 1 { optional int32 x = 1; } }").get_file_by_name("m.proto").unwrap();
+    let file = compiled_file(include_bytes!("compiled/group.binpb"));
     let (descriptor, bytes, json) = (parse(&STANDARD.encode(file.encode_to_vec())), [0x0b, 8, 7, 0x0c], r#"{"g":{"x":7}}"#);
     assert_eq!(encode_json(&*plain_json_codec(&*descriptor), json).unwrap(), bytes);
     assert_eq!(decode_to_json(&*plain_json_codec(&*parse(descriptor.canonical())), &bytes).unwrap(), json);
@@ -91,11 +76,7 @@ fn a_wrong_wire_type_is_reported() {
     assert_eq!(error, "M.m.s: the record has a varint here, which is not the wire type of the field");
 }
 
-const PROTO2: &str = "syntax = 'proto2'; enum E { A = 1; B = -1; } extend M { optional sint64 x = 100; }
-    message M {
-      optional int32 a = 1 [default = 7]; optional uint64 b = 2; optional sfixed32 c = 3; optional string d = 4; optional bytes e = 5;
-      optional E f = 6; repeated sint32 g = 7 [packed = true]; repeated fixed64 h = 8; optional group I = 9 { optional M m = 1; }
-      repeated M j = 10; oneof o { bool k = 11; M l = 12; } optional float n = 13; extensions 100; }";
+const PROTO2: &str = include_str!("compiled/fields.proto");
 const EDITION: &str = "edition = '2024'; enum E { Z = 0; A = 1; B = -1; } extend M { sint64 x = 100; }
     message M {
       int32 a = 1 [default = 7]; uint64 b = 2; sfixed32 c = 3; string d = 4; bytes e = 5; E f = 6; repeated sint32 g = 7;
@@ -140,7 +121,8 @@ proptest! {
 
     #[test]
     fn records_round_trip_through_json_and_match_another_library(first in record(), second in record()) {
-        let foreign = compile(PROTO2).get_message_by_name("M").unwrap();
+        let file = compiled_file(include_bytes!("compiled/fields.binpb"));
+        let foreign = file.parent_pool().get_message_by_name("M").unwrap();
         let rewritten = |bytes: &[u8]| DynamicMessage::decode(foreign.clone(), bytes).unwrap().encode_to_vec();
         for text in [PROTO2, EDITION] {
             let codec = plain_json_codec(&*parse(text));

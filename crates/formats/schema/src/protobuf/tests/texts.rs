@@ -2,28 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use prost_reflect::{DescriptorPool, FileDescriptor};
+use prost_reflect::DescriptorPool;
 
-use super::{parse, proto3, try_parse};
+use super::{compiled_file, parse, proto3, try_parse};
 use crate::protobuf::{built_in, descriptor_text, imports, is_built_in};
 use crate::{CodecOptions, SchemaType, Strictness};
 
-const ORDER: &str = r#"
-    syntax = "proto3"; package shop; // A comment.
-    option go_package = "shop/pb";
-    enum State { NEW = 0; }
-    message Order {
-      message Line { oneof price { int64 cents = 2; } string sku = 1; }
-      map<string, State> by_shop = 3;
-      optional Line first = 1 [json_name = "one", deprecated = true];
-      reserved 9 to 11, 7;
-    }"#;
-
-fn compile(text: &str) -> FileDescriptor {
-    let mut pool = DescriptorPool::new();
-    pool.add_file_descriptor_proto(protox::file::File::from_source("order.proto", text).unwrap().into()).unwrap();
-    pool.get_file_by_name("order.proto").unwrap()
-}
+const ORDER: &str = include_str!("compiled/order.proto");
 
 #[test]
 fn the_canonical_text_has_a_fixed_layout() {
@@ -39,7 +24,7 @@ fn the_canonical_text_has_a_fixed_layout() {
 
 #[test]
 fn a_compiled_file_has_the_normal_form_of_its_source() {
-    let compiled = descriptor_text(&compile(ORDER)).unwrap();
+    let compiled = descriptor_text(&compiled_file(include_bytes!("compiled/order.binpb"))).unwrap();
     assert!(compiled.contains("  repeated .shop.Order.ByShopEntry by_shop = 3;\n"), "{compiled}");
     assert!(compiled.contains("option map_entry = true;"), "{compiled}");
     let normal = parse(ORDER).normalized().unwrap();
@@ -49,7 +34,8 @@ fn a_compiled_file_has_the_normal_form_of_its_source() {
 
 #[test]
 fn a_descriptor_in_base64_keeps_its_json_names() {
-    let schema = parse(&STANDARD.encode(compile("syntax = 'proto3'; message A { int32 a_b = 1; }").encode_to_vec()));
+    let file = compiled_file(include_bytes!("compiled/json_name.binpb"));
+    let schema = parse(&STANDARD.encode(file.encode_to_vec()));
     assert_eq!(schema.canonical(), "syntax = \"proto3\";\n\nmessage A {\n  int32 a_b = 1 [json_name = \"aB\"];\n}\n");
 }
 
