@@ -1,6 +1,5 @@
 //! Deduplicates and orders map entries like Java's maps. The order is visible in everything that a
 //! sink writes from schemaless JSON.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

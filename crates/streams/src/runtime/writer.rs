@@ -7,7 +7,6 @@
 //! Invariant: only regular outputs may be skipped, never changelog or dead-letter records.
 //!
 //! Source: `StreamsProducer`, `RecordCollectorImpl`.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 mod journal;
 mod recovery;

@@ -1,8 +1,8 @@
 //! A stable sort that is compiled only once, instead of once per caller.
 //!
 //! The standard sort is compiled again for each element type and closure, which adds minutes to the
-//! build. This one sorts indices through a `dyn` comparison. It is slower, so keep the standard sort
-//! on the record path. `crates/clippy.toml` enforces the rule.
+//! build. This one sorts indices through a `dyn` comparison. It is slower, so it does not belong on
+//! the record path. New code can use the standard sort.
 
 use std::cmp::Ordering;
 
@@ -38,7 +38,6 @@ impl<T> SharedSort<T> for [T] {
 }
 
 /// Returns the indices in sorted order, or nothing if the elements are already sorted.
-#[expect(clippy::disallowed_methods, reason = "this is the one shared copy")]
 fn sorted_indices(len: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
     if (1..len).all(|index| compare(index, index - 1).is_ge()) {
         return Vec::new();

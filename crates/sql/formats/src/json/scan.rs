@@ -2,7 +2,6 @@
 //!
 //! Invariant: the scanner yields the same row as the tree parser, or falls back to it. Duplicate
 //! members and invalid records always fall back, so only the tree parser reports errors.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -2,7 +2,6 @@
 //!
 //! Values have clock-based sequence numbers for merging sessions. Differs: ksqlDB's restart at 0,
 //! so new values look old, and its `LATEST_BY_OFFSET` keeps the oldest n values in a merge.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::sync::atomic::{AtomicI64, Ordering};
 

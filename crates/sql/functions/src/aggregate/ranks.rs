@@ -1,5 +1,4 @@
 //! `MAX`, `MIN`, `TOPK` and `TOPKDISTINCT`.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::cmp::Ordering;
 

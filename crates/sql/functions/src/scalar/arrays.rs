@@ -1,5 +1,4 @@
 //! Array functions. Indexes are 1-based, and NULL elements get no special treatment.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::cmp::Ordering;
 use std::collections::HashSet;

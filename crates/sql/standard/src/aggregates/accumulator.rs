@@ -1,5 +1,4 @@
 //! Resolved aggregate functions, and their accumulators for one group or window frame.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -1,5 +1,4 @@
 //! Encodes JSON as Protobuf in field number order, like other writers, so that key bytes match.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::HashMap;
 

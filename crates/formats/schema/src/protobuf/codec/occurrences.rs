@@ -2,7 +2,6 @@
 //!
 //! Invariant: only the current message and its ancestors are indexed, as slices of the record, so
 //! memory use is a small multiple of the record size for any schema.
-#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::HashMap;
 use std::ops::Range;
