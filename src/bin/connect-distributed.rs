@@ -1,8 +1,1 @@
-//! Runs `connect-distributed` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("connect-distributed")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `connect-mirror-maker` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("connect-mirror-maker")
-}
+include!("../launcher.rs");

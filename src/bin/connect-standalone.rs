@@ -1,8 +1,1 @@
-//! Runs `connect-standalone` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("connect-standalone")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-avro-console-consumer` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-avro-console-consumer")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-client-compatibility` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-client-compatibility")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-client-metrics` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-client-metrics")
-}
+include!("../launcher.rs");

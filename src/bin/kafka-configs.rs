@@ -1,8 +1,1 @@
-//! Runs `kafka-configs` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-configs")
-}
+include!("../launcher.rs");

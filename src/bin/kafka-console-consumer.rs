@@ -1,8 +1,1 @@
-//! Runs `kafka-console-consumer` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-console-consumer")
-}
+include!("../launcher.rs");

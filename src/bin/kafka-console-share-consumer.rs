@@ -1,8 +1,1 @@
-//! Runs `kafka-console-share-consumer` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-console-share-consumer")
-}
+include!("../launcher.rs");

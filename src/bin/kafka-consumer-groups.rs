@@ -1,8 +1,1 @@
-//! Runs `kafka-consumer-groups` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-consumer-groups")
-}
+include!("../launcher.rs");

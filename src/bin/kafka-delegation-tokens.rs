@@ -1,8 +1,1 @@
-//! Runs `kafka-delegation-tokens` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-delegation-tokens")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-delete-records` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-delete-records")
-}
+include!("../launcher.rs");

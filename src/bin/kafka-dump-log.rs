@@ -1,8 +1,1 @@
-//! Runs `kafka-dump-log` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-dump-log")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-e2e-latency` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-e2e-latency")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-features` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-features")
-}
+include!("../launcher.rs");

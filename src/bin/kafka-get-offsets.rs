@@ -1,8 +1,1 @@
-//! Runs `kafka-get-offsets` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-get-offsets")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-json-schema-console-producer` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-json-schema-console-producer")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-leader-election` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-leader-election")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-log-dirs` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-log-dirs")
-}
+include!("../launcher.rs");

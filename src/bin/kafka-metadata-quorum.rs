@@ -1,8 +1,1 @@
-//! Runs `kafka-metadata-quorum` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-metadata-quorum")
-}
+include!("../launcher.rs");

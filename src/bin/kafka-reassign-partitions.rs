@@ -1,8 +1,1 @@
-//! Runs `kafka-reassign-partitions` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-reassign-partitions")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-replica-verification` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-replica-verification")
-}
+include!("../launcher.rs");

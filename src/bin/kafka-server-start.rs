@@ -1,8 +1,1 @@
-//! Runs `kafka-server-start` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-server-start")
-}
+include!("../launcher.rs");

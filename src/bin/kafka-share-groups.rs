@@ -1,8 +1,1 @@
-//! Runs `kafka-share-groups` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-share-groups")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-storage` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-storage")
-}
+include!("../launcher.rs");

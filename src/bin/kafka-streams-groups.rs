@@ -1,8 +1,1 @@
-//! Runs `kafka-streams-groups` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-streams-groups")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `kafka-topics` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-topics")
-}
+include!("../launcher.rs");

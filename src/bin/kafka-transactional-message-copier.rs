@@ -1,8 +1,1 @@
-//! Runs `kafka-transactional-message-copier` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-transactional-message-copier")
-}
+include!("../launcher.rs");

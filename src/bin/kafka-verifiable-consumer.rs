@@ -1,8 +1,1 @@
-//! Runs `kafka-verifiable-consumer` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-verifiable-consumer")
-}
+include!("../launcher.rs");

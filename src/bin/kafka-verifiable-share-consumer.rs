@@ -1,8 +1,1 @@
-//! Runs `kafka-verifiable-share-consumer` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("kafka-verifiable-share-consumer")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `ksql-test-runner` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("ksql-test-runner")
-}
+include!("../launcher.rs");

@@ -1,8 +1,1 @@
-//! Runs `run-ksql-test` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("run-ksql-test")
-}
+include!("../launcher.rs");

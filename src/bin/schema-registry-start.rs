@@ -1,8 +1,1 @@
-//! Runs `schema-registry-start` as a separate program.
-
-#[path = "../launcher.rs"]
-mod launcher;
-
-fn main() -> std::process::ExitCode {
-    launcher::run("schema-registry-start")
-}
+include!("../launcher.rs");
