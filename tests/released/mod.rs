@@ -32,12 +32,15 @@ use test_support::files::{copy_dir, data_dir};
 
 #[path = "3fbdede/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
+#[rustfmt::skip]
 mod release_3fbdede;
 #[path = "a6ca858b/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
+#[rustfmt::skip]
 mod release_a6ca858b;
 #[path = "b98e06e/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
+#[rustfmt::skip]
 mod release_b98e06e;
 
 fn stored(path: &str) -> PathBuf {

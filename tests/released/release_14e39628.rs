@@ -18,6 +18,7 @@ use super::{OPENINGS, copy_of, output_of};
 
 #[path = "14e39628/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
+#[rustfmt::skip]
 mod program;
 
 /// Retries a command until it succeeds with output that satisfies `holds`. Returns the output.

@@ -19,6 +19,7 @@ use super::{OPENINGS, copy_of, output_of, stored};
 
 #[path = "c0067251/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
+#[rustfmt::skip]
 mod program;
 
 #[tokio::test]
